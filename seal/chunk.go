@@ -18,28 +18,30 @@ func newChunker(a cipher.AEAD) *chunker {
 	return &chunker{aead: a, nonce: make([]byte, a.NonceSize())}
 }
 
-// step returns the nonce of the next chunk and advances to the following one.
-func (c *chunker) step(last bool) []byte {
+// nextNonce returns the nonce of the next chunk and advances to the following one.
+func (c *chunker) nextNonce(last bool) []byte {
 	binary.BigEndian.PutUint64(c.nonce[len(c.nonce)-9:], c.next)
 	c.next++
-	flag := &c.nonce[len(c.nonce)-1]
-	if *flag = 0; last {
-		*flag = 1
+
+	var lastFlag byte
+	if last {
+		lastFlag = 1
 	}
+	c.nonce[len(c.nonce)-1] = lastFlag
 	return c.nonce
 }
 
 // seal writes the sealed chunk to dst[:0]. dst and plain must be the same memory or not overlap.
 func (c *chunker) seal(dst, plain []byte, last bool) []byte {
-	return c.aead.Seal(dst[:0], c.step(last), plain, nil)
+	return c.aead.Seal(dst[:0], c.nextNonce(last), plain, nil)
 }
 
 // open writes the opened chunk to dst[:0]. dst and sealed must be the same memory or not overlap.
 func (c *chunker) open(dst, sealed []byte, last bool) ([]byte, error) {
-	n := c.next
-	plain, err := c.aead.Open(dst[:0], c.step(last), sealed, nil)
+	number := c.next
+	plain, err := c.aead.Open(dst[:0], c.nextNonce(last), sealed, nil)
 	if err != nil {
-		return nil, fmt.Errorf("chunk %d: %w", n, ErrCorrupt)
+		return nil, fmt.Errorf("chunk %d: %w", number, ErrCorrupt)
 	}
 	return plain, nil
 }

@@ -34,8 +34,8 @@ func h(secret, salt []byte, info string) []byte {
 }
 
 type decoder struct {
-	prk   []byte
-	store []byte
+	prk        []byte
+	repository []byte
 }
 
 func (d decoder) expand(info string) []byte {
@@ -46,12 +46,12 @@ func (d decoder) expand(info string) []byte {
 	return b
 }
 
-func newDecoder(key, store []byte) decoder {
-	prk, err := hkdf.Extract(sha256.New, key, append([]byte("coffer store v1"), store...))
+func newDecoder(key, repository []byte) decoder {
+	prk, err := hkdf.Extract(sha256.New, key, append([]byte("coffer store v1"), repository...))
 	if err != nil {
 		panic(err)
 	}
-	return decoder{prk, store}
+	return decoder{prk, repository}
 }
 
 func aead(suite byte, key []byte) (cipher.AEAD, error) {
@@ -90,21 +90,21 @@ func (d decoder) object(b []byte, name string) ([]byte, error) {
 		sum := sha256.Sum256([]byte(name))
 		info += string(sum[:])
 	}
-	dek, err := once(suite, h(d.expand("coffer seal wrap v1"), salt, info), b[72:120], b[:72])
+	dataKey, err := once(suite, h(d.expand("coffer seal wrap v1"), salt, info), b[72:120], b[:72])
 	if err != nil {
 		return nil, err
 	}
-	if !bytes.Equal(h(dek, salt, "coffer commit v1"+string(b[:120])), b[120:152]) {
+	if !bytes.Equal(h(dataKey, salt, "coffer commit v1"+string(b[:120])), b[120:152]) {
 		return nil, errors.New("commitment")
 	}
 	if flags&2 == 0 {
-		return part(b, b[:152], dek, b[152:184], 0)
+		return part(b, b[:152], dataKey, b[152:184], 0)
 	}
-	return withFooter(b, dek)
+	return withFooter(b, dataKey)
 }
 
 // withFooter opens an object that ends with a footer, section 2.3.
-func withFooter(b, dek []byte) ([]byte, error) {
+func withFooter(b, dataKey []byte) ([]byte, error) {
 	suite, tail := b[9], b[len(b)-32:]
 	n, count := int(binary.BigEndian.Uint32(tail)), int(binary.BigEndian.Uint32(tail[4:]))
 	if string(tail[24:]) != "\x89footer\n" || n%512 != 32 || n < 544 || n > len(b)-208 {
@@ -114,7 +114,7 @@ func withFooter(b, dek []byte) ([]byte, error) {
 	if b[11]&4 == 0 {
 		data = append(bytes.Clone(b[152:184]), tail...)
 	}
-	plain, err := once(suite, h(dek, footer[:32], "coffer footer v1"+string(b[16:32])), footer[32:], data)
+	plain, err := once(suite, h(dataKey, footer[:32], "coffer footer v1"+string(b[16:32])), footer[32:], data)
 	if err != nil {
 		return nil, err
 	}
@@ -133,7 +133,7 @@ func withFooter(b, dek []byte) ([]byte, error) {
 		return nil, fmt.Errorf("record: %v", err)
 	}
 	if b[11]&4 == 0 {
-		got, err := part(body, b[:152], dek, b[152:184], 0)
+		got, err := part(body, b[:152], dataKey, b[152:184], 0)
 		if err == nil && len(got) != record.Size {
 			err = errors.New("size")
 		}
@@ -145,7 +145,7 @@ func withFooter(b, dek []byte) ([]byte, error) {
 		if size > len(body) {
 			return nil, errors.New("parts are cut")
 		}
-		got, err := part(body[:size], b[:152], dek, p.Salt, p.Number)
+		got, err := part(body[:size], b[:152], dataKey, p.Salt, p.Number)
 		if err != nil {
 			return nil, err
 		}
@@ -158,13 +158,13 @@ func withFooter(b, dek []byte) ([]byte, error) {
 }
 
 // part opens one part, sections 2.1 and 2.2.
-func part(b, object, dek, salt []byte, number uint16) ([]byte, error) {
+func part(b, object, dataKey, salt []byte, number uint16) ([]byte, error) {
 	want := append(bytes.Clone(object), salt...)
 	want = append(binary.BigEndian.AppendUint16(want, number), 0, 0, 0, 0, 0, 0)
 	if len(b) < 208 || !bytes.Equal(b[:192], want) {
 		return nil, errors.New("part header")
 	}
-	a, err := aead(b[9], h(dek, salt, "coffer part v1"+string(b[16:32])+string(want[184:186])))
+	a, err := aead(b[9], h(dataKey, salt, "coffer part v1"+string(b[16:32])+string(want[184:186])))
 	if err != nil {
 		return nil, err
 	}
@@ -242,7 +242,7 @@ func (d decoder) envelope(bucket, key, s string) (generation uint64, err error) 
 	if !bytes.Equal(b[2:10], d.expand("coffer seal key id v1")[:8]) {
 		return 0, errors.New("key id")
 	}
-	data := bytes.Join([][]byte{b[:34], d.store, d.sum(3, bucket, "", key)}, nil)
+	data := bytes.Join([][]byte{b[:34], d.repository, d.sum(3, bucket, "", key)}, nil)
 	plain, err := once(b[1], h(d.expand("coffer seal envelope v1"), b[10:34], "coffer envelope v1"), b[34:], data)
 	if err != nil {
 		return 0, err

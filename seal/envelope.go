@@ -24,6 +24,7 @@ type Envelope struct {
 	Meta       map[string]string
 }
 
+// wireEnvelope is the encoding of Envelope in CBOR.
 type wireEnvelope struct {
 	Object     [16]byte          `cbor:"1,keyasint"`
 	Generation uint64            `cbor:"2,keyasint"`
@@ -38,7 +39,9 @@ type wireEnvelope struct {
 const (
 	envelopeVersion = 1
 	envelopeSalt    = 24
-	envelopeHead    = 2 + 8 + envelopeSalt
+	envelopeKeyIDAt = 2
+	envelopeSaltAt  = envelopeKeyIDAt + 8
+	envelopeHead    = envelopeSaltAt + envelopeSalt // bytes before the encrypted CBOR
 )
 
 var base64url = base64.RawURLEncoding.Strict()
@@ -46,64 +49,74 @@ var base64url = base64.RawURLEncoding.Strict()
 // SealEnvelope seals e for the object at bucket and key. The result is printable ASCII. It returns [ErrTooLarge] if the
 // result would be longer than [MaxEnvelope]. In this case, write the object again, with the metadata in its footer.
 func (k *Keys) SealEnvelope(bucket, key string, e Envelope) (string, error) {
-	return k.sealEnvelope(bucket, key, e, DefaultSuite(), fresh{})
+	return k.sealEnvelope(bucket, key, e, DefaultSuite(), freshRandom{})
 }
 
-func (k *Keys) sealEnvelope(bucket, key string, e Envelope, suite Suite, rnd io.Reader) (string, error) {
-	w := wireEnvelope{e.Object, e.Generation, e.Deleted, e.Replaced, e.Headers, e.Meta, ""}
+func (k *Keys) sealEnvelope(bucket, key string, e Envelope, suite Suite, random io.Reader) (string, error) {
+	longKey, err := k.keyIfLong(bucket, key)
+	if err != nil {
+		return "", err
+	}
+	plain, err := encMode.Marshal(e.wire(longKey))
+	if err != nil {
+		return "", fmt.Errorf("encoding envelope: %w", err)
+	}
+
+	keyID := k.KeyID()
+	head := make([]byte, envelopeHead, envelopeHead+len(plain)+tagSize)
+	head[0] = envelopeVersion
+	head[1] = byte(suite)
+	copy(head[envelopeKeyIDAt:], keyID[:])
+	if _, err := io.ReadFull(random, head[envelopeSaltAt:]); err != nil {
+		return "", fmt.Errorf("drawing a salt: %w", err)
+	}
+
+	associated := k.envelopeData(head, k.nameTag(bucket, key))
+	sealed := sealOnce(suite.aead(k.envelopeKey(head)), head, plain, associated)
+	text := base64url.EncodeToString(sealed)
+	if len(text) > MaxEnvelope {
+		return "", fmt.Errorf("envelope of %d characters, at most %d: %w", len(text), MaxEnvelope, ErrTooLarge)
+	}
+	return text, nil
+}
+
+// keyIfLong returns key if it is too long for a sealed name, so that the envelope must contain it. Otherwise, it
+// returns "".
+func (k *Keys) keyIfLong(bucket, key string) (string, error) {
 	name, err := k.SealName(bucket, key)
 	if err != nil {
 		return "", err
 	}
-	if strings.HasPrefix(name, longMark) {
-		w.Key = key
+	if !strings.HasPrefix(name, longMark) {
+		return "", nil
 	}
-	plain, err := encMode.Marshal(w)
-	if err != nil {
-		return "", fmt.Errorf("encoding envelope: %w", err)
-	}
-	b := make([]byte, envelopeHead, envelopeHead+len(plain)+tagSize)
-	b[0], b[1] = envelopeVersion, byte(suite)
-	id := k.KeyID()
-	copy(b[2:], id[:])
-	if _, err := io.ReadFull(rnd, b[10:]); err != nil {
-		return "", fmt.Errorf("drawing a salt: %w", err)
-	}
-	b = sealOnce(suite.aead(k.envelopeKey(b[:envelopeHead])), b, plain, k.envelopeData(b[:envelopeHead], k.nameTag(bucket, key)))
-	s := base64url.EncodeToString(b)
-	if len(s) > MaxEnvelope {
-		return "", fmt.Errorf("envelope of %d characters, at most %d: %w", len(s), MaxEnvelope, ErrTooLarge)
-	}
-	return s, nil
+	return key, nil
 }
 
+// envelopeKey returns the key of the envelope that begins with head. The random salt makes it unique.
 func (k *Keys) envelopeKey(head []byte) [32]byte {
-	s := k.secrets()
-	return derive(s.env[:], head[10:envelopeHead], "coffer envelope v1")
+	return derive(k.secrets().envelope[:], head[envelopeSaltAt:envelopeHead], "coffer envelope v1")
 }
 
 // envelopeData is the associated data of an envelope.
 func (k *Keys) envelopeData(head []byte, tag [32]byte) []byte {
-	store := k.RepositoryID()
-	return bytes.Join([][]byte{head, store[:], tag[:]}, nil)
+	repository := k.RepositoryID()
+	return bytes.Join([][]byte{head, repository[:], tag[:]}, nil)
 }
 
 // OpenEnvelope opens the envelope of the object at bucket and key. It returns [ErrCorrupt] for the
 // envelope of another object.
 func (k *Keys) OpenEnvelope(bucket, key, envelope string) (Envelope, error) {
-	name, err := k.SealName(bucket, key)
+	longKey, err := k.keyIfLong(bucket, key)
 	if err != nil {
 		return Envelope{}, err
 	}
+
 	w, err := k.openEnvelope(k.nameTag(bucket, key), envelope)
 	if err != nil {
 		return Envelope{}, err
 	}
-	want := ""
-	if strings.HasPrefix(name, longMark) {
-		want = key
-	}
-	if w.Key != want {
+	if w.Key != longKey {
 		return Envelope{}, fmt.Errorf("name in the envelope: %w", ErrCorrupt)
 	}
 	return w.envelope(), nil
@@ -117,10 +130,12 @@ func (k *Keys) OpenLongName(bucket, sealedName, envelope string) (string, Envelo
 	if !long || err != nil || len(raw) != 32 || base32hex.EncodeToString(raw) != coded {
 		return "", Envelope{}, fmt.Errorf("sealed name is malformed: %w", ErrCorrupt)
 	}
+
 	w, err := k.openEnvelope([32]byte(raw), envelope)
 	if err != nil {
 		return "", Envelope{}, err
 	}
+
 	// Each S3 key has only one valid sealed name. Refuse a MAC if the S3 key is short enough to be encrypted instead.
 	name, err := k.SealName(bucket, w.Key)
 	if err != nil || subtle.ConstantTimeCompare([]byte(name), []byte(sealedName)) != 1 {
@@ -129,6 +144,7 @@ func (k *Keys) OpenLongName(bucket, sealedName, envelope string) (string, Envelo
 	return w.Key, w.envelope(), nil
 }
 
+// openEnvelope opens the envelope of the object whose name has the MAC tag.
 func (k *Keys) openEnvelope(tag [32]byte, envelope string) (wireEnvelope, error) {
 	var w wireEnvelope
 	if len(envelope) > MaxEnvelope {
@@ -138,13 +154,16 @@ func (k *Keys) openEnvelope(tag [32]byte, envelope string) (wireEnvelope, error)
 	if err != nil || len(b) < envelopeHead+tagSize || base64url.EncodeToString(b) != envelope {
 		return w, fmt.Errorf("envelope is malformed: %w", ErrCorrupt)
 	}
+
 	suite := Suite(b[1])
 	if b[0] != envelopeVersion || !suite.known() {
 		return w, fmt.Errorf("envelope version %d, suite %d: %w", b[0], b[1], ErrVersion)
 	}
-	if id := k.KeyID(); !bytes.Equal(b[2:10], id[:]) {
-		return w, fmt.Errorf("envelope under key id %x, not %x: %w", b[2:10], id, ErrKey)
+	keyID := [8]byte(b[envelopeKeyIDAt:])
+	if keyID != k.KeyID() {
+		return w, fmt.Errorf("envelope under key id %x, not %x: %w", keyID, k.KeyID(), ErrKey)
 	}
+
 	head := b[:envelopeHead]
 	plain, err := openOnce(suite.aead(k.envelopeKey(head)), nil, b[envelopeHead:], k.envelopeData(head, tag))
 	if err != nil {
@@ -160,6 +179,7 @@ func decodeEnvelope(plain []byte) (wireEnvelope, error) {
 	if err != nil {
 		return w, fmt.Errorf("decoding envelope (%v): %w", err, ErrCorrupt)
 	}
+
 	again, err := encMode.Marshal(w)
 	if err != nil || !bytes.Equal(again, known) || len(rest) > 0 {
 		return w, fmt.Errorf("envelope is not canonical: %w", ErrCorrupt)
@@ -167,6 +187,12 @@ func decodeEnvelope(plain []byte) (wireEnvelope, error) {
 	return w, nil
 }
 
+// wire returns the encoding of e. longKey is the result of keyIfLong.
+func (e Envelope) wire(longKey string) wireEnvelope {
+	return wireEnvelope{e.Object, e.Generation, e.Deleted, e.Replaced, e.Headers, e.Meta, longKey}
+}
+
+// envelope is the inverse of [Envelope.wire].
 func (w wireEnvelope) envelope() Envelope {
 	return Envelope{w.Object, w.Generation, w.Deleted, w.Replaced, w.Headers, w.Meta}
 }

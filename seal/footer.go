@@ -1,6 +1,7 @@
 package seal
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 const (
 	footerMagic = "\x89footer\n"
 	footerUnit  = 512 // the size of a footer without its tail is a multiple of this
+	footerSalt  = 32  // bytes of the salt with which a footer begins
 	tailSize    = 32
 
 	// Limits for the size of a footer. They are low, because a reader must buffer the footer.
@@ -23,7 +25,8 @@ var ErrTooLarge = errors.New("attributes are too large")
 
 // footerFor returns the size of a footer with a record of n bytes.
 func footerFor(n int) int {
-	return (32+n+tagSize+footerUnit-1)/footerUnit*footerUnit + tailSize
+	units := (footerSalt + n + tagSize + footerUnit - 1) / footerUnit
+	return units*footerUnit + tailSize
 }
 
 // FooterSize returns the size of the footer that contains r, in bytes.
@@ -39,17 +42,22 @@ func FooterSize(r Record) (int, error) {
 // result of [Writer.Part]. Each call uses a new key, so it may be called again with other parts. Footer sets Size and
 // Parts of r.
 func (o *ObjectKey) Footer(parts []Part, r Record) ([]byte, error) {
-	multipart := o.h.flags&flagMultipart != 0
-	if o.h.flags&flagFooter == 0 || len(parts) == 0 || !multipart && (len(parts) > 1 || parts[0].Number != 0) {
+	multipart := o.header.isMultipart()
+	partsFit := isSinglePart(parts) || (multipart && len(parts) > 0)
+	if !o.header.hasFooter() || !partsFit {
 		return nil, fmt.Errorf("an object with these options cannot have a footer for %d parts", len(parts))
 	}
+
 	if !multipart {
-		r.Parts, r.Size = nil, parts[0].Size
+		r.Parts = nil
+		r.Size = parts[0].Size
 		return o.sealFooter(r, parts[0].Salt[:])
 	}
-	r.Parts, r.Size = parts, 0
-	for _, p := range parts {
-		r.Size += p.Size
+
+	r.Parts = parts
+	r.Size = 0
+	for _, part := range parts {
+		r.Size += part.Size
 	}
 	return o.sealFooter(r, nil)
 }
@@ -65,20 +73,23 @@ func (o *ObjectKey) sealFooter(r Record, partSalt []byte) ([]byte, error) {
 	if size > o.maxFooter() {
 		return nil, fmt.Errorf("footer of %d bytes, at most %d: %w", size, o.maxFooter(), ErrTooLarge)
 	}
-	var salt [32]byte
-	if _, err := io.ReadFull(o.rnd, salt[:]); err != nil {
+
+	var salt [footerSalt]byte
+	if _, err := io.ReadFull(o.random, salt[:]); err != nil {
 		return nil, fmt.Errorf("drawing a footer salt: %w", err)
 	}
 	tail := makeTail(size, len(r.Parts))
-	padded := make([]byte, size-tailSize-32-tagSize)
+	padded := make([]byte, size-footerSalt-tagSize-tailSize)
 	copy(padded, plain)
-	b := append(make([]byte, 0, size), salt[:]...)
-	b = sealOnce(o.footerCipher(salt), b, padded, slices.Concat(partSalt, tail))
-	return append(b, tail...), nil
+
+	footer := append(make([]byte, 0, size), salt[:]...)
+	footer = sealOnce(o.footerCipher(salt), footer, padded, slices.Concat(partSalt, tail))
+	return append(footer, tail...), nil
 }
 
+// maxFooter returns the limit for the size of this object's footer.
 func (o *ObjectKey) maxFooter() int {
-	if o.h.flags&flagMultipart != 0 {
+	if o.header.isMultipart() {
 		return maxFooterParts
 	}
 	return maxFooter
@@ -93,46 +104,54 @@ func makeTail(size, parts int) []byte {
 	return append(b, footerMagic...)
 }
 
-// parseTail reads the last 32 bytes of b.
+// parseTail reads the last 32 bytes of b. It returns the size of the footer, at most limit, and the number of parts.
 func parseTail(b []byte, limit int) (size, parts int, err error) {
 	if len(b) < tailSize {
 		return 0, 0, fmt.Errorf("footer is cut: %w", ErrCorrupt)
 	}
-	b = b[len(b)-tailSize:]
-	n, p := binary.BigEndian.Uint32(b), binary.BigEndian.Uint32(b[4:])
-	if n > uint32(limit) || n < footerUnit+tailSize || n%footerUnit != tailSize || p > MaxParts ||
-		string(b) != string(makeTail(int(n), int(p))) {
+
+	tail := b[len(b)-tailSize:]
+	length := binary.BigEndian.Uint32(tail)
+	count := binary.BigEndian.Uint32(tail[4:])
+
+	validLength := length <= uint32(limit) && length >= footerUnit+tailSize && length%footerUnit == tailSize
+	if !validLength || count > MaxParts || !bytes.Equal(tail, makeTail(int(length), int(count))) {
 		return 0, 0, fmt.Errorf("tail of the footer: %w", ErrCorrupt)
 	}
-	return int(n), int(p), nil
+	return int(length), int(count), nil
 }
 
-// openFooter opens the footer b. partSalt is the salt of the first part.
-func (o *ObjectKey) openFooter(b []byte, partSalt [32]byte) (Record, error) {
-	size, parts, err := parseTail(b, o.maxFooter())
+// openFooter verifies a footer, and returns its record. partSalt is the salt of the first part.
+func (o *ObjectKey) openFooter(footer []byte, partSalt [32]byte) (Record, error) {
+	size, parts, err := parseTail(footer, o.maxFooter())
 	if err != nil {
 		return Record{}, err
 	}
-	if size != len(b) {
+	if size != len(footer) {
 		return Record{}, fmt.Errorf("footer length: %w", ErrCorrupt)
 	}
-	data := b[size-tailSize:]
-	if o.h.flags&flagMultipart == 0 {
-		data = append(partSalt[:], data...)
+
+	salt := [footerSalt]byte(footer)
+	sealed := footer[footerSalt : size-tailSize]
+	associated := footer[size-tailSize:]
+	if !o.header.isMultipart() {
+		associated = slices.Concat(partSalt[:], associated)
 	}
-	padded, err := openOnce(o.footerCipher([32]byte(b[:32])), nil, b[32:size-tailSize], data)
+	padded, err := openOnce(o.footerCipher(salt), nil, sealed, associated)
 	if err != nil {
 		return Record{}, fmt.Errorf("footer does not open: %w", ErrCorrupt)
 	}
-	r, n, err := decodeRecord(padded)
+
+	record, recordSize, err := decodeRecord(padded)
 	if err != nil {
 		return Record{}, err
 	}
-	if len(r.Parts) != parts || (parts > 0) != (o.h.flags&flagMultipart != 0) {
+	listsParts := parts > 0
+	if len(record.Parts) != parts || listsParts != o.header.isMultipart() {
 		return Record{}, fmt.Errorf("count of parts: %w", ErrCorrupt)
 	}
-	if footerFor(n) != size {
+	if footerFor(recordSize) != size {
 		return Record{}, fmt.Errorf("footer padding: %w", ErrCorrupt)
 	}
-	return r, nil
+	return record, nil
 }

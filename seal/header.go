@@ -13,6 +13,17 @@ const (
 	headerSize       = 192
 )
 
+// Offsets of fields in the header. The package comment has the whole layout.
+const (
+	offsetID         = 16
+	offsetSalt       = 40
+	offsetWrapped    = 72
+	offsetCommitment = 120
+	offsetPartSalt   = 152
+	offsetNumber     = 184
+	offsetPadding    = 186
+)
+
 const (
 	magic     = "\x89coffer\n"
 	version   = 1
@@ -30,6 +41,7 @@ const (
 // ObjectID is the random, public id of an object. Copies have the same id.
 type ObjectID [16]byte
 
+// String returns 32 hex digits.
 func (i ObjectID) String() string { return fmt.Sprintf("%x", i[:]) }
 
 // header is the header of a part. The fields up to commit are the object header.
@@ -39,13 +51,18 @@ type header struct {
 	id      ObjectID
 	keyID   [8]byte
 	salt    [32]byte
-	wrapped [48]byte
-	commit  [32]byte
+	wrapped [48]byte // the sealed data key
+	commit  [32]byte // see commitment
 
 	partSalt [32]byte
 	number   uint16
 }
 
+func (h *header) isBound() bool     { return h.flags&flagBound != 0 }
+func (h *header) hasFooter() bool   { return h.flags&flagFooter != 0 }
+func (h *header) isMultipart() bool { return h.flags&flagMultipart != 0 }
+
+// appendObject appends the object header.
 func (h *header) appendObject(b []byte) []byte {
 	b = append(b, magic...)
 	b = append(b, version, byte(h.suite), chunkLog2, h.flags)
@@ -68,22 +85,27 @@ func (h *header) append(b []byte) []byte {
 // parseObjectHeader reads the first [ObjectHeaderSize] bytes of b.
 func parseObjectHeader(b []byte) (header, error) {
 	var h header
-	if len(b) < ObjectHeaderSize || string(b[:8]) != magic {
+	if len(b) < ObjectHeaderSize || string(b[:len(magic)]) != magic {
 		return h, fmt.Errorf("not a sealed object: %w", ErrCorrupt)
 	}
-	h.suite, h.flags = Suite(b[9]), b[11]
-	if b[8] != version || !h.suite.known() || b[10] != chunkLog2 || h.flags&^byte(flagsKnown) != 0 {
+
+	h.suite = Suite(b[9])
+	h.flags = b[11]
+	hasUnknownFlags := h.flags&^byte(flagsKnown) != 0
+	if b[8] != version || !h.suite.known() || b[10] != chunkLog2 || hasUnknownFlags {
 		return h, fmt.Errorf("version %d, suite %d, chunk 2^%d, flags %#x: %w", b[8], b[9], b[10], b[11], ErrVersion)
 	}
 	if binary.BigEndian.Uint32(b[12:]) != headerSize {
 		return h, fmt.Errorf("header length: %w", ErrCorrupt)
 	}
-	if h.flags&flagMultipart != 0 && h.flags&flagFooter == 0 {
+	if h.isMultipart() && !h.hasFooter() {
 		return h, fmt.Errorf("parts without a footer: %w", ErrCorrupt)
 	}
-	b = b[16:]
+
+	rest := b[offsetID:]
 	for _, field := range [][]byte{h.id[:], h.keyID[:], h.salt[:], h.wrapped[:], h.commit[:]} {
-		b = b[copy(field, b):]
+		n := copy(field, rest)
+		rest = rest[n:]
 	}
 	return h, nil
 }
@@ -97,10 +119,17 @@ func parseHeader(b []byte) (header, error) {
 	if len(b) < headerSize {
 		return h, fmt.Errorf("header is cut: %w", ErrCorrupt)
 	}
-	copy(h.partSalt[:], b[152:])
-	h.number = binary.BigEndian.Uint16(b[184:])
-	if !bytes.Equal(b[186:headerSize], make([]byte, 6)) || (h.number != 0) != (h.flags&flagMultipart != 0) || h.number > MaxParts {
+
+	copy(h.partSalt[:], b[offsetPartSalt:])
+	h.number = binary.BigEndian.Uint16(b[offsetNumber:])
+
+	// Only the parts of a multipart object have numbers.
+	isNumbered := h.number != 0
+	if !allZero(b[offsetPadding:headerSize]) || isNumbered != h.isMultipart() || h.number > MaxParts {
 		return h, fmt.Errorf("part number: %w", ErrCorrupt)
 	}
 	return h, nil
 }
+
+// allZero reports whether b contains only zeros.
+func allZero(b []byte) bool { return len(bytes.TrimLeft(b, "\x00")) == 0 }

@@ -20,7 +20,8 @@ const KeySize = 32
 // Key is a backup key of 256 random bits. All other keys are derived from it. It prints
 // "seal.Key(hidden)", also as a field of a struct.
 type Key struct {
-	bytes func() [KeySize]byte // a function, because fmt prints only its address
+	// The secret is behind a function, because fmt prints only the address of a function.
+	bytes func() [KeySize]byte
 }
 
 // NewKey returns a random key.
@@ -77,58 +78,71 @@ func NewID() ID {
 func ParseID(s string) (ID, error) {
 	b, err := hex.DecodeString(s)
 	if err != nil || len(b) != len(ID{}) {
-		return ID{}, fmt.Errorf("store id %q is not 32 hex digits", s)
+		return ID{}, fmt.Errorf("id %q is not 32 hex digits", s)
 	}
 	return ID(b), nil
 }
 
+// String returns 32 hex digits.
 func (s ID) String() string { return hex.EncodeToString(s[:]) }
 
+// MarshalText encodes the id as [ID.String] does.
 func (s ID) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
+// UnmarshalText decodes the id as [ParseID] does.
 func (s *ID) UnmarshalText(b []byte) (err error) {
 	*s, err = ParseID(string(b))
 	return err
 }
 
-// Keys are the keys that are derived from a backup key for one target. They are safe for concurrent
+// Keys are the keys that are derived from a backup key for one repository. They are safe for concurrent
 // use, and print "seal.Keys(hidden)".
 type Keys struct {
 	secrets func() *secrets
 }
 
 type secrets struct {
-	prk        []byte
+	prk        []byte // the pseudorandom key of HKDF, from which the keys of this repository are expanded
 	shared     []byte // like prk, but the same for all targets
 	repository ID
-	id         [8]byte
-	wrap       [32]byte
-	env        [32]byte
-	nameMAC    [32]byte
-	nameEnc    cipher.Block
+	keyID      [8]byte
+	wrap       [32]byte     // K_wrap in FORMAT.md
+	envelope   [32]byte     // K_env
+	nameMAC    [32]byte     // K_name_mac
+	nameEnc    cipher.Block // K_name_enc
 }
 
-// Keys derives the keys of one target.
-func (k Key) Keys(store ID) *Keys {
-	b := k.Bytes()
-	prk := must(hkdf.Extract(sha256.New, b[:], append([]byte("coffer store v1"), store[:]...)))
-	shared := must(hkdf.Extract(sha256.New, b[:], []byte("coffer all stores v1")))
-	s := &secrets{prk: prk, shared: shared, repository: store}
+// Keys derives the keys of the repository with this id. See section 1 of FORMAT.md.
+func (k Key) Keys(repository ID) *Keys {
+	secret := k.Bytes()
+	salt := append([]byte("coffer store v1"), repository[:]...)
+	s := &secrets{
+		prk:        must(hkdf.Extract(sha256.New, secret[:], salt)),
+		shared:     must(hkdf.Extract(sha256.New, secret[:], []byte("coffer all stores v1"))),
+		repository: repository,
+	}
+
 	s.wrap = s.expand("coffer seal wrap v1")
-	s.env = s.expand("coffer seal envelope v1")
+	s.envelope = s.expand("coffer seal envelope v1")
 	s.nameMAC = s.expand("coffer seal name mac v1")
-	enc := s.expand("coffer seal name enc v1")
-	s.nameEnc = must(aes.NewCipher(enc[:]))
-	id := s.expand("coffer seal key id v1")
-	copy(s.id[:], id[:])
+
+	nameKey := s.expand("coffer seal name enc v1")
+	s.nameEnc = must(aes.NewCipher(nameKey[:]))
+
+	keyID := s.expand("coffer seal key id v1")
+	copy(s.keyID[:], keyID[:])
+
 	return &Keys{func() *secrets { return s }}
 }
 
 // Repository derives the keys of this key's repository at a target. Its id is the encrypted id of the target. So
 // machines with the same key agree on it without a request, and [Keys.Target] needs no file.
 func (k Key) Repository(target ID) *Keys {
+	// The cipher is the same for all repositories, so the keys of any id provide it.
+	block := k.Keys(ID{}).idCipher()
+
 	var id ID
-	k.Keys(id).idCipher().Encrypt(id[:], target[:])
+	block.Encrypt(id[:], target[:])
 	return k.Keys(id)
 }
 
@@ -139,6 +153,7 @@ func (k *Keys) Target() ID {
 	return id
 }
 
+// idCipher converts between the ids of a target and of its repository.
 func (k *Keys) idCipher() cipher.Block {
 	key := k.DeriveShared("repository v1")
 	return must(aes.NewCipher(key[:]))
@@ -156,11 +171,11 @@ func derive(secret, salt []byte, info string) [32]byte {
 	return [32]byte(must(hkdf.Key(sha256.New, secret, salt, info, 32)))
 }
 
-// fresh returns random bytes for new objects. It hashes the time with them, because random bytes may repeat: a virtual
-// machine that is resumed twice from one snapshot draws the same bytes twice.
-type fresh struct{}
+// freshRandom returns random bytes for new objects. It hashes the time with them, because random bytes may
+// repeat: a virtual machine that is resumed twice from one snapshot draws the same bytes twice.
+type freshRandom struct{}
 
-func (fresh) Read(b []byte) (int, error) {
+func (freshRandom) Read(b []byte) (int, error) {
 	var random [32]byte
 	rand.Read(random[:])
 	now := binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano()))
@@ -169,7 +184,7 @@ func (fresh) Read(b []byte) (int, error) {
 }
 
 // KeyID returns the public id of the backup key at this target. It reveals nothing about the key.
-func (k *Keys) KeyID() [8]byte { return k.secrets().id }
+func (k *Keys) KeyID() [8]byte { return k.secrets().keyID }
 
 // RepositoryID returns the id of the repository.
 func (k *Keys) RepositoryID() ID { return k.secrets().repository }

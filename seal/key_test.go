@@ -41,8 +41,8 @@ func TestSecretsPrintHidden(t *testing.T) {
 			printed += fmt.Sprintf(verb, x) + "\n"
 		}
 	}
-	dek := o.dek()
-	for what, secret := range map[string][]byte{"key": {0xa5, 0xa5, 0xa5}, "wrap key": k.secrets().wrap[:4], "data key": dek[:4], "derived": derived[:4]} {
+	dataKey := o.dataKey()
+	for what, secret := range map[string][]byte{"key": {0xa5, 0xa5, 0xa5}, "wrap key": k.secrets().wrap[:4], "data key": dataKey[:4], "derived": derived[:4]} {
 		for _, form := range []string{"%x", "%X", "%d", "%v", "%q"} {
 			s := strings.Trim(fmt.Sprintf(form, secret), "[]\"")
 			if strings.Contains(printed, s) {
@@ -58,22 +58,22 @@ func TestSecretsPrintHidden(t *testing.T) {
 // Derived keys never change. Each label, target and backup key has its own.
 func TestDerive(t *testing.T) {
 	key := NewKey()
-	store := NewID()
-	k := key.Keys(store)
+	repository := NewID()
+	k := key.Keys(repository)
 	again, err := KeyFromBytes(bytes.Clone(func() []byte { b := key.Bytes(); return b[:] }()))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if k.Derive("a") != again.Keys(store).Derive("a") || k.KeyID() != again.Keys(store).KeyID() || !key.Equal(again) {
+	if k.Derive("a") != again.Keys(repository).Derive("a") || k.KeyID() != again.Keys(repository).KeyID() || !key.Equal(again) {
 		t.Error("equal backup keys derive different keys")
 	}
-	seen := map[[32]byte]string{k.secrets().wrap: "wrap", k.secrets().env: "env", k.secrets().nameMAC: "mac"}
+	seen := map[[32]byte]string{k.secrets().wrap: "wrap", k.secrets().envelope: "env", k.secrets().nameMAC: "mac"}
 	for _, c := range []struct {
 		what string
 		key  [32]byte
 	}{
 		{"a", k.Derive("a")}, {"b", k.Derive("b")}, {"empty", k.Derive("")}, {"store", key.Keys(NewID()).Derive("a")},
-		{"key", NewKey().Keys(store).Derive("a")}, {"like wrap", k.Derive("coffer seal wrap v1")},
+		{"key", NewKey().Keys(repository).Derive("a")}, {"like wrap", k.Derive("coffer seal wrap v1")},
 	} {
 		if other, ok := seen[c.key]; ok {
 			t.Errorf("%s and %s are the same key", c.what, other)

@@ -2,6 +2,7 @@ package seal
 
 import (
 	"bytes"
+	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hmac"
 	"crypto/sha256"
@@ -46,27 +47,27 @@ func (k *Keys) SealName(bucket, key string) (string, error) {
 	if len(key) == 0 || len(key) > MaxName || len(bucket) > MaxName {
 		return "", fmt.Errorf("name of %d bytes, not 1 to %d", len(key), MaxName)
 	}
-	var b strings.Builder
-	parent := 0
-	for i := 0; i <= len(key); i++ {
-		if i < len(key) && key[i] != '/' {
-			continue
-		}
-		if i-parent > maxSegment {
+
+	var sealed strings.Builder
+	start := 0 // of the segment in key
+	for segment := range strings.SplitSeq(key, "/") {
+		if len(segment) > maxSegment {
 			return k.sealLongName(bucket, key), nil
 		}
-		if b.Len() > 0 {
-			b.WriteByte('/')
+
+		if start > 0 {
+			sealed.WriteByte('/')
 		}
-		b.WriteString(k.sealSegment(macSegment, bucket, key[:parent], key[parent:i]))
-		if b.Len() > MaxSealedName {
+		sealed.WriteString(k.sealSegment(macSegment, bucket, key[:start], segment))
+		if sealed.Len() > MaxSealedName {
 			return k.sealLongName(bucket, key), nil
 		}
-		parent = i + 1
+		start += len(segment) + len("/")
 	}
-	return b.String(), nil
+	return sealed.String(), nil
 }
 
+// sealLongName returns the sealed name of a key that is too long to be encrypted.
 func (k *Keys) sealLongName(bucket, key string) string {
 	tag := k.nameTag(bucket, key)
 	return longMark + base32hex.EncodeToString(tag[:])
@@ -81,21 +82,23 @@ func (k *Keys) OpenName(bucket, sealed string) (string, error) {
 	if len(sealed) > MaxSealedName {
 		return "", fmt.Errorf("sealed name of %d bytes: %w", len(sealed), ErrCorrupt)
 	}
-	var b strings.Builder
-	for i, seg := range strings.Split(sealed, "/") {
+
+	var key strings.Builder
+	for i, sealedSegment := range strings.Split(sealed, "/") {
 		if i > 0 {
-			b.WriteByte('/')
+			key.WriteByte('/')
 		}
-		plain, err := k.openSegment(macSegment, bucket, b.String(), seg)
+		segment, err := k.openSegment(macSegment, bucket, key.String(), sealedSegment)
 		if err != nil {
 			return "", err
 		}
-		b.WriteString(plain)
+		key.WriteString(segment)
 	}
-	if b.Len() == 0 || b.Len() > MaxName {
-		return "", fmt.Errorf("opened a name of %d bytes, want 1 to %d: %w", b.Len(), MaxName, ErrCorrupt)
+
+	if key.Len() == 0 || key.Len() > MaxName {
+		return "", fmt.Errorf("opened a name of %d bytes, want 1 to %d: %w", key.Len(), MaxName, ErrCorrupt)
 	}
-	return b.String(), nil
+	return key.String(), nil
 }
 
 // SealBucket seals the name of a bucket, of 1 to 127 bytes, as one segment.
@@ -109,42 +112,69 @@ func (k *Keys) SealBucket(bucket string) (string, error) {
 // OpenBucket returns the name that [Keys.SealBucket] sealed.
 func (k *Keys) OpenBucket(sealed string) (string, error) {
 	bucket, err := k.openSegment(macBucket, "", "", sealed)
-	if err == nil && bucket == "" {
-		err = fmt.Errorf("sealed bucket has no name: %w", ErrCorrupt)
+	if err != nil {
+		return "", err
 	}
-	return bucket, err
+	if bucket == "" {
+		return "", fmt.Errorf("sealed bucket has no name: %w", ErrCorrupt)
+	}
+	return bucket, nil
 }
 
 // sealSegment uses the MAC of a segment and its parents as the counter block that encrypts the segment (SIV). Equal
 // segments in one folder have the same sealed form. Padding to a multiple of 16 bytes hides the exact length.
 func (k *Keys) sealSegment(kind byte, bucket, parent, segment string) string {
 	iv := k.segmentIV(kind, bucket, parent, segment)
-	padded := append([]byte(segment), 0x80)
-	padded = append(padded, make([]byte, -len(padded)&15)...)
+	padded := pad(segment)
 	cipher.NewCTR(k.secrets().nameEnc, iv).XORKeyStream(padded, padded)
 	return base32hex.EncodeToString(append(iv, padded...))
 }
 
+// openSegment is the inverse of sealSegment. It accepts only the encoding that sealSegment makes.
 func (k *Keys) openSegment(kind byte, bucket, parent, sealed string) (string, error) {
 	raw, err := base32hex.DecodeString(sealed)
-	if err != nil || len(raw) < 32 || len(raw)%16 != 0 || base32hex.EncodeToString(raw) != sealed {
+	validLength := len(raw) >= 2*aes.BlockSize && len(raw)%aes.BlockSize == 0
+	if err != nil || !validLength || base32hex.EncodeToString(raw) != sealed {
 		return "", fmt.Errorf("sealed name is malformed: %w", ErrCorrupt)
 	}
-	iv, padded := raw[:16], raw[16:]
+
+	iv, padded := raw[:aes.BlockSize], raw[aes.BlockSize:]
 	cipher.NewCTR(k.secrets().nameEnc, iv).XORKeyStream(padded, padded)
-	end := bytes.LastIndexByte(padded, 0x80)
-	if end < 0 || end < len(padded)-16 || end > maxSegment || len(bytes.Trim(padded[end+1:], "\x00")) != 0 {
+	segment, ok := unpad(padded)
+	if !ok || len(segment) > maxSegment {
 		return "", fmt.Errorf("sealed name does not open: %w", ErrCorrupt)
 	}
-	segment := string(padded[:end])
+
 	if subtle.ConstantTimeCompare(iv, k.segmentIV(kind, bucket, parent, segment)) != 1 {
 		return "", fmt.Errorf("sealed name does not open: %w", ErrCorrupt)
 	}
 	return segment, nil
 }
 
+// padMark is the first byte of the padding of a segment.
+const padMark = 0x80
+
+// pad appends padMark to a segment, and then zeros up to the end of the block.
+func pad(segment string) []byte {
+	blocks := len(segment)/aes.BlockSize + 1
+	padded := make([]byte, blocks*aes.BlockSize)
+	copy(padded, segment)
+	padded[len(segment)] = padMark
+	return padded
+}
+
+// unpad is the inverse of pad. It reports whether the padding is valid.
+func unpad(padded []byte) (segment string, ok bool) {
+	end := bytes.LastIndexByte(padded, padMark)
+	if end < 0 || end < len(padded)-aes.BlockSize || !allZero(padded[end+1:]) {
+		return "", false
+	}
+	return string(padded[:end]), true
+}
+
+// segmentIV returns the MAC of a segment, which is also its first counter block.
 func (k *Keys) segmentIV(kind byte, bucket, parent, segment string) []byte {
-	return k.nameSum(kind, bucket, parent, segment)[:16]
+	return k.nameSum(kind, bucket, parent, segment)[:aes.BlockSize]
 }
 
 // nameTag is the MAC of a key of a bucket.
@@ -154,7 +184,6 @@ func (k *Keys) nameTag(bucket, key string) [32]byte {
 
 // nameSum is the MAC of its arguments. The lengths of bucket and parent precede them, so that the input is unambiguous.
 func (k *Keys) nameSum(kind byte, bucket, parent, segment string) []byte {
-	s := k.secrets()
 	b := make([]byte, 0, 5+len(bucket)+len(parent)+len(segment))
 	b = append(b, kind)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(bucket)))
@@ -162,7 +191,8 @@ func (k *Keys) nameSum(kind byte, bucket, parent, segment string) []byte {
 	b = binary.BigEndian.AppendUint16(b, uint16(len(parent)))
 	b = append(b, parent...)
 	b = append(b, segment...)
-	m := hmac.New(sha256.New, s.nameMAC[:])
-	m.Write(b)
-	return m.Sum(nil)
+
+	mac := hmac.New(sha256.New, k.secrets().nameMAC[:])
+	mac.Write(b)
+	return mac.Sum(nil)
 }

@@ -21,12 +21,12 @@ const suffixSize = 16 << 10
 // Object reads any range of a sealed object. Its header and footer are verified. It is safe for
 // concurrent use.
 type Object struct {
-	key    *ObjectKey
-	src    Source
-	rec    Record
-	parts  []Part  // an object of one part has one entry, with number 0
-	plain  []int64 // offset of each part in the plaintext
-	sealed []int64 // offset of each part in the sealed object, and the end of the last part
+	key           *ObjectKey
+	source        Source
+	record        Record
+	parts         []Part  // an object of one part has one entry, with number 0
+	plainOffsets  []int64 // offset of each part in the plaintext
+	sealedOffsets []int64 // offset of each part in the sealed object, and the end of the last part
 }
 
 // OpenObject fetches and verifies the header and footer of an object. name is the name that the object
@@ -36,10 +36,12 @@ func OpenObject(ctx context.Context, src Source, sealedSize int64, k *Keys, name
 	if err != nil {
 		return nil, err
 	}
+
 	key, h, err := openHeader(k, head, name)
 	if err != nil {
 		return nil, err
 	}
+
 	return key.open(ctx, src, sealedSize, h)
 }
 
@@ -56,23 +58,30 @@ func openHeader(k *Keys, raw []byte, name string) (*ObjectKey, header, error) {
 // Object returns an object whose parts and record are known from a trusted index. It fetches nothing.
 // For an object of one part, pass the result of [Object.Parts] or [Writer.Part].
 func (o *ObjectKey) Object(src Source, parts []Part, rec Record) (*Object, error) {
-	b := &Object{key: o, src: src, rec: rec.clone(), parts: slices.Clone(parts)}
-	if len(parts) == 0 || (o.h.flags&flagMultipart == 0) != (len(parts) == 1 && parts[0].Number == 0) {
+	// A multipart object has numbered parts. Any other object has one part without a number.
+	if len(parts) == 0 || isSinglePart(parts) == o.header.isMultipart() {
 		return nil, fmt.Errorf("%d parts: %w", len(parts), ErrCorrupt)
 	}
-	var plain, sealed int64
-	for _, p := range parts {
-		if p.Size < 0 || p.Size > maxSize-plain {
-			return nil, fmt.Errorf("part %d: size %d: %w", p.Number, p.Size, ErrCorrupt)
+
+	object := &Object{key: o, source: src, record: rec.clone(), parts: slices.Clone(parts)}
+	var plainSize, sealedSize int64
+	for _, part := range parts {
+		if part.Size < 0 || part.Size > maxSize-plainSize {
+			return nil, fmt.Errorf("part %d: size %d: %w", part.Number, part.Size, ErrCorrupt)
 		}
-		b.plain, b.sealed = append(b.plain, plain), append(b.sealed, sealed)
-		plain += p.Size
-		sealed += p.Sealed()
+		object.plainOffsets = append(object.plainOffsets, plainSize)
+		object.sealedOffsets = append(object.sealedOffsets, sealedSize)
+		plainSize += part.Size
+		sealedSize += part.Sealed()
 	}
-	b.sealed = append(b.sealed, sealed)
-	b.rec.Size = plain
-	return b, nil
+
+	object.sealedOffsets = append(object.sealedOffsets, sealedSize)
+	object.record.Size = plainSize
+	return object, nil
 }
+
+// isSinglePart reports whether parts describes an object that is not multipart.
+func isSinglePart(parts []Part) bool { return len(parts) == 1 && parts[0].Number == 0 }
 
 // fetchHead fetches the header. If the object is small, it fetches the whole object, and returns a Source that reads
 // from memory.
@@ -80,14 +89,17 @@ func fetchHead(ctx context.Context, src Source, size int64) (Source, []byte, err
 	if size < headerSize+tagSize {
 		return nil, nil, fmt.Errorf("%d bytes are too few for a sealed object: %w", size, ErrCorrupt)
 	}
+
 	if size > wholeSize {
 		head, err := fetch(ctx, src, 0, headerSize)
 		return src, head, err
 	}
+
 	whole, err := fetch(ctx, src, 0, size)
 	return memorySource(whole), whole, err
 }
 
+// memorySource returns a Source that reads from sealed.
 func memorySource(sealed []byte) Source {
 	return func(_ context.Context, off, n int64) (io.ReadCloser, error) {
 		return io.NopCloser(bytes.NewReader(sealed[off : off+n])), nil
@@ -101,6 +113,7 @@ func fetch(ctx context.Context, src Source, off, n int64) ([]byte, error) {
 		return nil, err
 	}
 	defer r.Close()
+
 	b := make([]byte, n)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return nil, fmt.Errorf("fetching %d bytes at %d: %w", n, off, noEOF(err))
@@ -116,69 +129,93 @@ func noEOF(err error) error {
 	return err
 }
 
-// open reads the footer, if there is one, and verifies that the parts match the size of the object.
-func (o *ObjectKey) open(ctx context.Context, src Source, size int64, h header) (*Object, error) {
-	var rec Record
-	if o.h.flags&flagFooter != 0 {
-		footer, err := o.fetchFooter(ctx, src, size)
+// open reads the footer, if there is one, and verifies that the parts match the size of the object. first is the header
+// of the first part.
+func (o *ObjectKey) open(ctx context.Context, src Source, sealedSize int64, first header) (*Object, error) {
+	var record Record
+	partsSize := sealedSize
+	if o.header.hasFooter() {
+		footer, err := o.fetchFooter(ctx, src, sealedSize)
 		if err != nil {
 			return nil, err
 		}
-		if rec, err = o.openFooter(footer, h.partSalt); err != nil {
-			return nil, err
-		}
-		size -= int64(len(footer))
-	}
-	parts := rec.Parts
-	if o.h.flags&flagMultipart == 0 {
-		plain, err := PlainSize(size)
+		record, err = o.openFooter(footer, first.partSalt)
 		if err != nil {
 			return nil, err
 		}
-		if o.h.flags&flagFooter != 0 && rec.Size != plain {
-			return nil, fmt.Errorf("footer says %d bytes, not %d: %w", rec.Size, plain, ErrCorrupt)
-		}
-		parts = []Part{{Size: plain, Salt: h.partSalt}}
-	} else if parts[0].Salt != h.partSalt || parts[0].Number != int(h.number) {
-		return nil, fmt.Errorf("first part does not match the footer: %w", ErrCorrupt)
+		partsSize -= int64(len(footer))
 	}
-	b, err := o.Object(src, parts, rec)
+
+	parts, err := o.listParts(record, first, partsSize)
 	if err != nil {
 		return nil, err
 	}
-	if end := b.sealed[len(parts)]; end != size {
-		return nil, fmt.Errorf("parts of %d bytes, not %d: %w", size, end, ErrCorrupt)
+	object, err := o.Object(src, parts, record)
+	if err != nil {
+		return nil, err
 	}
-	return b, nil
+
+	if object.partsEnd() != partsSize {
+		return nil, fmt.Errorf("parts of %d bytes, not %d: %w", partsSize, object.partsEnd(), ErrCorrupt)
+	}
+	return object, nil
+}
+
+// listParts returns the parts of an object, and verifies that they match its record and the header of its first part.
+// partsSize is the sealed size of the object without its footer.
+func (o *ObjectKey) listParts(record Record, first header, partsSize int64) ([]Part, error) {
+	if o.header.isMultipart() {
+		if record.Parts[0].Salt != first.partSalt || record.Parts[0].Number != int(first.number) {
+			return nil, fmt.Errorf("first part does not match the footer: %w", ErrCorrupt)
+		}
+		return record.Parts, nil
+	}
+
+	plainSize, err := PlainSize(partsSize)
+	if err != nil {
+		return nil, err
+	}
+	if o.header.hasFooter() && record.Size != plainSize {
+		return nil, fmt.Errorf("footer says %d bytes, not %d: %w", record.Size, plainSize, ErrCorrupt)
+	}
+	return []Part{{Size: plainSize, Salt: first.partSalt}}, nil
 }
 
 // fetchFooter fetches the footer, usually with one request, otherwise with two.
-func (o *ObjectKey) fetchFooter(ctx context.Context, src Source, size int64) ([]byte, error) {
-	n := min(suffixSize, size-headerSize)
-	b, err := fetch(ctx, src, size-n, n)
+func (o *ObjectKey) fetchFooter(ctx context.Context, src Source, sealedSize int64) ([]byte, error) {
+	afterHeader := sealedSize - headerSize
+	n := min(suffixSize, afterHeader)
+	suffix, err := fetch(ctx, src, sealedSize-n, n)
 	if err != nil {
 		return nil, err
 	}
-	want, _, err := parseTail(b, o.maxFooter())
+
+	size, _, err := parseTail(suffix, o.maxFooter())
 	if err != nil {
 		return nil, err
 	}
-	if int64(want) > size-headerSize {
-		return nil, fmt.Errorf("footer of %d bytes: %w", want, ErrCorrupt)
+	footerSize := int64(size)
+	if footerSize > afterHeader {
+		return nil, fmt.Errorf("footer of %d bytes: %w", footerSize, ErrCorrupt)
 	}
-	if int64(want) <= n {
-		return b[n-int64(want):], nil
+
+	if footerSize <= n {
+		return suffix[n-footerSize:], nil
 	}
-	return fetch(ctx, src, size-int64(want), int64(want))
+	return fetch(ctx, src, sealedSize-footerSize, footerSize)
 }
 
+// partsEnd returns the offset in the sealed object at which the last part ends, and the footer begins.
+func (b *Object) partsEnd() int64 { return b.sealedOffsets[len(b.parts)] }
+
+// Key returns the data key of the object.
 func (b *Object) Key() *ObjectKey { return b.key }
 
 // Size returns the size of the plaintext in bytes.
-func (b *Object) Size() int64 { return b.rec.Size }
+func (b *Object) Size() int64 { return b.record.Size }
 
 // Record returns the content of the footer. Without a footer, only Size is set.
-func (b *Object) Record() Record { return b.rec.clone() }
+func (b *Object) Record() Record { return b.record.clone() }
 
 // Parts returns the parts of the object. If a trusted index stores them, [ObjectKey.Object] needs no request.
 func (b *Object) Parts() []Part { return slices.Clone(b.parts) }

@@ -101,7 +101,7 @@ func TestRanges(t *testing.T) {
 		sealed, plain := multipart(t, k, sizes)
 		objects = append(objects, object{sealed, plain})
 	}
-	rnd := rand.New(rand.NewPCG(1, 2))
+	random := rand.New(rand.NewPCG(1, 2))
 	for _, o := range objects {
 		m := &memory{b: o.sealed}
 		obj, err := OpenObject(t.Context(), m.source, int64(len(o.sealed)), k, "")
@@ -117,9 +117,9 @@ func TestRanges(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 60 {
-			off := rnd.Int64N(size + 1)
-			n := rnd.Int64N(size - off + 2)
-			if rnd.IntN(4) == 0 {
+			off := random.Int64N(size + 1)
+			n := random.Int64N(size - off + 2)
+			if random.IntN(4) == 0 {
 				off = min(off/ChunkSize*ChunkSize, size)
 			}
 			m.fetches, m.fetched = 0, 0

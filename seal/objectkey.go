@@ -23,71 +23,81 @@ type Options struct {
 	Suite Suite
 }
 
+// flags returns the flags in the header of such an object.
+func (o Options) flags() byte {
+	var flags byte
+	if o.Name != "" {
+		flags |= flagBound
+	}
+	if o.Footer || o.Multipart {
+		flags |= flagFooter
+	}
+	if o.Multipart {
+		flags |= flagMultipart
+	}
+	return flags
+}
+
 // ObjectKey is the data key of one object, together with the object header. The header contains the data key, sealed
 // under the backup key. An ObjectKey is safe for concurrent use and prints "seal.ObjectKey(hidden)".
 type ObjectKey struct {
-	h   header
-	dek func() *[32]byte
-	rnd io.Reader // fresh, except for test vectors
+	header  header
+	dataKey func() *[32]byte
+	random  io.Reader // freshRandom, except for test vectors
 }
 
-func NewObjectKey(k *Keys, o Options) (*ObjectKey, error) { return newObjectKey(k, o, fresh{}) }
+// NewObjectKey returns the key of a new object. The error is [ErrVersion] if the suite is unknown.
+func NewObjectKey(k *Keys, o Options) (*ObjectKey, error) { return newObjectKey(k, o, freshRandom{}) }
 
-func newObjectKey(k *Keys, o Options, rnd io.Reader) (*ObjectKey, error) {
-	h := header{suite: o.Suite}
+func newObjectKey(k *Keys, o Options, random io.Reader) (*ObjectKey, error) {
+	h := header{suite: o.Suite, flags: o.flags(), keyID: k.KeyID()}
 	if h.suite == 0 {
 		h.suite = DefaultSuite()
 	}
 	if !h.suite.known() {
 		return nil, fmt.Errorf("suite %d: %w", o.Suite, ErrVersion)
 	}
-	if o.Name != "" {
-		h.flags |= flagBound
-	}
-	if o.Footer || o.Multipart {
-		h.flags |= flagFooter
-	}
-	if o.Multipart {
-		h.flags |= flagMultipart
-	}
-	var dek [32]byte
-	for _, b := range [][]byte{dek[:], h.id[:]} {
-		if _, err := io.ReadFull(rnd, b); err != nil {
+
+	var dataKey [32]byte
+	for _, field := range [][]byte{dataKey[:], h.id[:]} {
+		if _, err := io.ReadFull(random, field); err != nil {
 			return nil, fmt.Errorf("drawing an object key: %w", err)
 		}
 	}
-	if o.Name != "" {
-		// The random bytes may repeat: a virtual machine that is resumed twice from one snapshot draws the same bytes twice.
-		// With the name, two objects still have different keys.
-		sum := sha256.Sum256([]byte(o.Name))
-		dek = derive(dek[:], nil, "coffer data key v1"+string(sum[:]))
-	}
-	if _, err := io.ReadFull(rnd, h.salt[:]); err != nil {
+	if _, err := io.ReadFull(random, h.salt[:]); err != nil {
 		return nil, fmt.Errorf("drawing a salt: %w", err)
 	}
-	h.keyID = k.KeyID()
+
+	// The random bytes may repeat: a virtual machine that is resumed twice from one snapshot draws the same bytes
+	// twice. With the name, two objects still have different keys.
+	if h.isBound() {
+		nameHash := sha256.Sum256([]byte(o.Name))
+		dataKey = derive(dataKey[:], nil, "coffer data key v1"+string(nameHash[:]))
+	}
+
 	raw := h.appendObject(nil)
-	sealOnce(h.suite.aead(wrapKey(k, &h, raw, o.Name)), h.wrapped[:0], dek[:], raw[:72])
-	h.commit = commitment(&h, dek)
-	return &ObjectKey{h: h, dek: func() *[32]byte { return &dek }, rnd: rnd}, nil
+	wrapper := h.suite.aead(wrapKey(k, &h, raw, o.Name))
+	sealOnce(wrapper, h.wrapped[:0], dataKey[:], raw[:offsetWrapped])
+	h.commit = commitment(&h, dataKey)
+
+	return &ObjectKey{header: h, dataKey: func() *[32]byte { return &dataKey }, random: random}, nil
 }
 
-// wrapKey returns the key that seals the data key. The random salt makes it unique.
+// wrapKey returns the key that seals the data key. The random salt makes it unique. raw is the encoding of h.
 func wrapKey(k *Keys, h *header, raw []byte, name string) [32]byte {
-	info := "coffer wrap v1" + string(raw[:40])
-	if h.flags&flagBound != 0 {
-		sum := sha256.Sum256([]byte(name))
-		info += string(sum[:])
+	info := "coffer wrap v1" + string(raw[:offsetSalt])
+	if h.isBound() {
+		nameHash := sha256.Sum256([]byte(name))
+		info += string(nameHash[:])
 	}
-	s := k.secrets()
-	return derive(s.wrap[:], h.salt[:], info)
+	return derive(k.secrets().wrap[:], h.salt[:], info)
 }
 
 // commitment depends on the data key. Without it, an attacker could make a ciphertext that opens under
 // two keys.
-func commitment(h *header, dek [32]byte) [32]byte {
+func commitment(h *header, dataKey [32]byte) [32]byte {
 	raw := h.appendObject(nil)
-	return derive(dek[:], h.salt[:], "coffer commit v1"+string(raw[:120]))
+	return derive(dataKey[:], h.salt[:], "coffer commit v1"+string(raw[:offsetCommitment]))
 }
 
 // OpenObjectKey returns the key of an object. objectHeader is the first [ObjectHeaderSize] bytes of
@@ -100,46 +110,55 @@ func OpenObjectKey(k *Keys, objectHeader []byte, name string) (*ObjectKey, error
 	return openObjectKey(k, h, name)
 }
 
+// openObjectKey opens the data key in h, and so verifies the object header.
 func openObjectKey(k *Keys, h header, name string) (*ObjectKey, error) {
-	if id := k.KeyID(); h.keyID != id {
-		return nil, fmt.Errorf("key id %x, not %x: %w", h.keyID, id, ErrKey)
+	if h.keyID != k.KeyID() {
+		return nil, fmt.Errorf("key id %x, not %x: %w", h.keyID, k.KeyID(), ErrKey)
 	}
-	if bound := h.flags&flagBound != 0; bound != (name != "") {
-		return nil, fmt.Errorf("object is bound to a name: %t: %w", bound, ErrCorrupt)
+	wantBound := name != ""
+	if h.isBound() != wantBound {
+		return nil, fmt.Errorf("object is bound to a name: %t: %w", h.isBound(), ErrCorrupt)
 	}
+
 	raw := h.appendObject(nil)
-	plain, err := openOnce(h.suite.aead(wrapKey(k, &h, raw, name)), nil, h.wrapped[:], raw[:72])
+	wrapper := h.suite.aead(wrapKey(k, &h, raw, name))
+	plain, err := openOnce(wrapper, nil, h.wrapped[:], raw[:offsetWrapped])
 	if err != nil {
 		return nil, fmt.Errorf("data key does not open: %w", ErrCorrupt)
 	}
-	dek := [32]byte(plain)
-	if c := commitment(&h, dek); subtle.ConstantTimeCompare(c[:], h.commit[:]) != 1 {
+
+	dataKey := [32]byte(plain)
+	want := commitment(&h, dataKey)
+	if subtle.ConstantTimeCompare(want[:], h.commit[:]) != 1 {
 		return nil, fmt.Errorf("key commitment differs: %w", ErrCorrupt)
 	}
-	return &ObjectKey{h: h, dek: func() *[32]byte { return &dek }, rnd: fresh{}}, nil
+
+	return &ObjectKey{header: h, dataKey: func() *[32]byte { return &dataKey }, random: freshRandom{}}, nil
 }
 
 // ID returns the public id of the object.
-func (o *ObjectKey) ID() ObjectID { return o.h.id }
+func (o *ObjectKey) ID() ObjectID { return o.header.id }
 
 // Header returns the object header, which is public. See [OpenObjectKey].
-func (o *ObjectKey) Header() []byte { return o.h.appendObject(nil) }
+func (o *ObjectKey) Header() []byte { return o.header.appendObject(nil) }
 
-// holds reports whether h is the header of a part of this object. It ignores salt and number of the part.
-func (o *ObjectKey) holds(h header) bool {
-	h.partSalt, h.number = o.h.partSalt, o.h.number
-	return h == o.h
+// ownsPart reports whether h is the header of a part of this object. It ignores salt and number of the part.
+func (o *ObjectKey) ownsPart(h header) bool {
+	h.partSalt = o.header.partSalt
+	h.number = o.header.number
+	return h == o.header
 }
 
+// partCipher returns the cipher of one attempt to write a part.
 func (o *ObjectKey) partCipher(salt [32]byte, number uint16) cipher.AEAD {
-	info := append([]byte("coffer part v1"), o.h.id[:]...)
+	info := append([]byte("coffer part v1"), o.header.id[:]...)
 	info = binary.BigEndian.AppendUint16(info, number)
-	return o.h.suite.aead(derive(o.dek()[:], salt[:], string(info)))
+	return o.header.suite.aead(derive(o.dataKey()[:], salt[:], string(info)))
 }
 
 // footerCipher returns the cipher of one attempt to write the footer.
 func (o *ObjectKey) footerCipher(salt [32]byte) cipher.AEAD {
-	return o.h.suite.aead(derive(o.dek()[:], salt[:], "coffer footer v1"+string(o.h.id[:])))
+	return o.header.suite.aead(derive(o.dataKey()[:], salt[:], "coffer footer v1"+string(o.header.id[:])))
 }
 
 // Format hides the data key in logs and errors.

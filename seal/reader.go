@@ -1,7 +1,6 @@
 package seal
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,39 +10,45 @@ import (
 
 // ReadStart reads the first n bytes of an object without a footer, or all bytes if it has fewer. It needs only one
 // request, while [OpenObject] needs another one for the header. name is the name that the object is bound to, or "".
-func ReadStart(ctx context.Context, src Source, sealedSize, n int64, k *Keys, name string) (_ *ObjectReader, err error) {
-	size, err := PlainSize(sealedSize)
+func ReadStart(ctx context.Context, src Source, sealedSize, n int64, k *Keys, name string) (*ObjectReader, error) {
+	plainSize, err := PlainSize(sealedSize)
 	if err != nil {
 		return nil, err
 	}
-	body, err := src(ctx, 0, SealedSize(min(size, chunks(n)*ChunkSize)))
+
+	wholeChunks := min(plainSize, chunks(n)*ChunkSize)
+	body, err := src(ctx, 0, SealedSize(wholeChunks))
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err != nil {
-			body.Close()
-		}
-	}()
+	object, err := openStream(body, plainSize, k, name)
+	if err != nil {
+		body.Close()
+		return nil, err
+	}
+
+	r := &ObjectReader{object: object, body: body, buf: getBuffer(), pastHeader: true, left: min(n, plainSize)}
+	r.endChunk = chunks(r.left) - 1
+	r.beginPart(0)
+	return r, nil
+}
+
+// openStream reads and verifies the header of an object without a footer. The result has no Source, because the chunks
+// follow in body.
+func openStream(body io.Reader, plainSize int64, k *Keys, name string) (*Object, error) {
 	raw := make([]byte, headerSize)
 	if _, err := io.ReadFull(body, raw); err != nil {
 		return nil, fmt.Errorf("reading header: %w", noEOF(err))
 	}
+
 	key, h, err := openHeader(k, raw, name)
 	if err != nil {
 		return nil, err
 	}
-	if h.flags&flagFooter != 0 {
+	if h.hasFooter() {
 		return nil, fmt.Errorf("object has a footer: %w", ErrCorrupt)
 	}
-	b, err := key.Object(nil, []Part{{Size: size, Salt: h.partSalt}}, Record{})
-	if err != nil {
-		return nil, err
-	}
-	r := &ObjectReader{o: b, body: body, buf: getBuffer(), headless: true, left: min(n, size)}
-	r.endChunk = chunks(r.left) - 1
-	r.begin(0)
-	return r, nil
+	return key.Object(nil, []Part{{Size: plainSize, Salt: h.partSalt}}, Record{})
 }
 
 // NewReader reads n bytes of the plaintext from offset off. If n is negative, it reads to the end. It fetches only the
@@ -56,69 +61,113 @@ func (b *Object) NewReader(ctx context.Context, off, n int64) (*ObjectReader, er
 // NewWholeReader reads the whole object, which has sealedSize bytes in the backend, with one request. It returns the
 // last chunk only after it has verified the footer. So readers notice a damaged footer, although they do not need it.
 func (b *Object) NewWholeReader(ctx context.Context, sealedSize int64) (*ObjectReader, error) {
-	return b.newReader(ctx, 0, -1, sealedSize-b.sealed[len(b.parts)])
+	return b.newReader(ctx, 0, -1, sealedSize-b.partsEnd())
 }
 
-// newReader reads n bytes from off. footer is the size of the footer in bytes. The reader verifies the footer at the
-// end, unless footer is 0.
-func (b *Object) newReader(ctx context.Context, off, n, footer int64) (*ObjectReader, error) {
-	if off < 0 || off > b.rec.Size {
-		return nil, fmt.Errorf("offset %d in an object of %d bytes", off, b.rec.Size)
+// newReader reads n bytes from off. The reader verifies the footer at the end, unless footerSize is 0.
+func (b *Object) newReader(ctx context.Context, off, n, footerSize int64) (*ObjectReader, error) {
+	size := b.record.Size
+	if off < 0 || off > size {
+		return nil, fmt.Errorf("offset %d in an object of %d bytes", off, size)
 	}
-	if n < 0 || n > b.rec.Size-off {
-		n = b.rec.Size - off
+	if n < 0 || n > size-off {
+		n = size - off
 	}
-	if n == 0 && b.rec.Size > 0 {
+	if n == 0 && size > 0 {
 		return &ObjectReader{err: io.EOF}, nil
 	}
-	r := &ObjectReader{o: b, left: n, end: len(b.parts) - 1, footer: footer}
-	if off > 0 { // offset 0 begins with the first part, even if it is empty, to verify it
-		r.part = sort.Search(len(b.parts), func(i int) bool { return b.plain[i]+b.parts[i].Size > off })
+
+	first := b.firstChunk(off)
+	last := b.lastChunk(off + n)
+	r := &ObjectReader{
+		object:     b,
+		part:       first.part,
+		pastHeader: first.chunk > 0,
+		endPart:    last.part,
+		endChunk:   last.chunk,
+		skip:       off - b.plainOffsets[first.part] - first.chunk*ChunkSize,
+		left:       n,
+		footerSize: footerSize,
 	}
-	if off+n < b.rec.Size {
-		r.end = sort.Search(len(b.parts), func(i int) bool { return b.plain[i]+b.parts[i].Size >= off+n })
-		r.endChunk = (off + n - b.plain[r.end] - 1) / ChunkSize
-	} else {
-		r.endChunk = chunks(b.parts[r.end].Size) - 1
+	r.beginPart(uint64(first.chunk))
+
+	// The header of the first part is fetched only if the range begins right after it.
+	from := b.sealedOffsets[first.part]
+	if r.pastHeader {
+		from = b.chunkOffset(first)
 	}
-	first := (off - b.plain[r.part]) / ChunkSize
-	r.skip = off - b.plain[r.part] - first*ChunkSize
-	r.headless = first > 0
-	r.begin(uint64(first))
-	from, to := b.sealed[r.part], min(b.sealed[r.end]+headerSize+(r.endChunk+1)*chunkSealed, b.sealed[r.end+1])
-	if r.headless {
-		from += headerSize + first*chunkSealed
-	}
-	body, err := b.src(ctx, from, to-from+footer)
+
+	// The last chunk of a part may be shorter than the others.
+	to := min(b.chunkOffset(last)+chunkSealed, b.sealedOffsets[last.part+1])
+
+	body, err := b.source(ctx, from, to-from+footerSize)
 	if err != nil {
 		return nil, err
 	}
-	r.body, r.buf = body, getBuffer()
+	r.body = body
+	r.buf = getBuffer()
 	return r, nil
+}
+
+// chunkPosition names a chunk of an object.
+type chunkPosition struct {
+	part  int   // index in Object.parts
+	chunk int64 // number of the chunk in this part
+}
+
+// firstChunk returns the first chunk of a range that begins at the offset off of the plaintext. A range from offset 0
+// begins with the first part, even if this part is empty, so that the reader verifies it.
+func (b *Object) firstChunk(off int64) chunkPosition {
+	if off == 0 {
+		return chunkPosition{}
+	}
+	part := sort.Search(len(b.parts), func(i int) bool { return b.plainOffsets[i]+b.parts[i].Size > off })
+	return chunkPosition{part, (off - b.plainOffsets[part]) / ChunkSize}
+}
+
+// lastChunk returns the last chunk of a range that ends before the offset end of the plaintext. A range to the end of
+// the object ends with the last part, even if this part is empty.
+func (b *Object) lastChunk(end int64) chunkPosition {
+	if end >= b.record.Size {
+		part := len(b.parts) - 1
+		return chunkPosition{part, chunks(b.parts[part].Size) - 1}
+	}
+	part := sort.Search(len(b.parts), func(i int) bool { return b.plainOffsets[i]+b.parts[i].Size >= end })
+	return chunkPosition{part, (end - 1 - b.plainOffsets[part]) / ChunkSize}
+}
+
+// chunkOffset returns the offset of a chunk in the sealed object.
+func (b *Object) chunkOffset(at chunkPosition) int64 {
+	return b.sealedOffsets[at.part] + headerSize + at.chunk*chunkSealed
 }
 
 // ObjectReader reads one range. It is not safe for concurrent use.
 type ObjectReader struct {
-	o        *Object
-	body     io.ReadCloser
-	buf      *buffer // each chunk is opened in place
-	part     int     // index of the part being read
-	headless bool    // the header of this part was verified or skipped
-	chunk    *chunker
-	end      int // index of the part with the last chunk of the range
-	endChunk int64
-	skip     int64 // bytes of the first chunk before the range
-	left     int64 // bytes of the range that are not in plain yet
-	footer   int64 // bytes of the footer, which is verified after the range; 0 if it is not read
-	plain    []byte
-	err      error
+	object *Object
+	body   io.ReadCloser // the sealed bytes of the range
+	buf    *buffer       // each chunk is opened in place
+
+	// The current position.
+	part       int  // index of the part being read
+	pastHeader bool // the header of this part was verified or skipped
+	chunker    *chunker
+
+	// The rest of the range.
+	endPart    int   // index of the part with the last chunk of the range
+	endChunk   int64 // number of this chunk in its part
+	skip       int64 // bytes of the first chunk before the range
+	left       int64 // bytes of the range that are not in plain yet
+	footerSize int64 // bytes of the footer, which is verified after the range; 0 if it is not read
+
+	plain []byte // verified plaintext that was not returned yet
+	err   error  // returned after plain
 }
 
-// begin prepares for the chunks of the current part.
-func (r *ObjectReader) begin(first uint64) {
-	p := r.o.parts[r.part]
-	r.chunk = newChunker(r.o.key.partCipher(p.Salt, uint16(p.Number)))
-	r.chunk.next = first
+// beginPart prepares for the chunks of the current part, from the chunk with the number first.
+func (r *ObjectReader) beginPart(first uint64) {
+	part := r.object.parts[r.part]
+	r.chunker = newChunker(r.object.key.partCipher(part.Salt, uint16(part.Number)))
+	r.chunker.next = first
 }
 
 // checkHeader verifies the header of the current part. Another header means that the backend has exchanged the part.
@@ -130,62 +179,74 @@ func (r *ObjectReader) checkHeader() error {
 	if err != nil {
 		return err
 	}
-	p := r.o.parts[r.part]
-	if h.partSalt != p.Salt || int(h.number) != p.Number || !r.o.key.holds(h) {
-		return fmt.Errorf("header of part %d: %w", p.Number, ErrCorrupt)
+
+	part := r.object.parts[r.part]
+	if h.partSalt != part.Salt || int(h.number) != part.Number || !r.object.key.ownsPart(h) {
+		return fmt.Errorf("header of part %d: %w", part.Number, ErrCorrupt)
 	}
 	return nil
 }
 
 // checkFooter verifies the footer, which follows the last chunk.
 func (r *ObjectReader) checkFooter() error {
-	footer := make([]byte, r.footer)
+	footer := make([]byte, r.footerSize)
 	if _, err := io.ReadFull(r.body, footer); err != nil {
 		return fmt.Errorf("reading footer: %w", noEOF(err))
 	}
-	rec, err := r.o.key.openFooter(footer, r.o.parts[0].Salt)
-	if err == nil && rec.Size != r.o.rec.Size {
-		err = fmt.Errorf("footer says %d bytes, not %d: %w", rec.Size, r.o.rec.Size, ErrCorrupt)
+
+	record, err := r.object.key.openFooter(footer, r.object.parts[0].Salt)
+	if err != nil {
+		return err
 	}
-	return err
+	if record.Size != r.object.Size() {
+		return fmt.Errorf("footer says %d bytes, not %d: %w", record.Size, r.object.Size(), ErrCorrupt)
+	}
+	return nil
 }
 
-// advance opens the next chunk.
+// advance opens the next chunk, and puts its share of the range into r.plain.
 func (r *ObjectReader) advance() error {
-	if r.part > r.end {
+	if r.part > r.endPart {
 		return io.EOF
 	}
-	if !r.headless {
+	if !r.pastHeader {
 		if err := r.checkHeader(); err != nil {
 			return err
 		}
-		r.headless = true
+		r.pastHeader = true
 	}
-	p := r.o.parts[r.part]
-	i := int64(r.chunk.next)
-	last, done := i == chunks(p.Size)-1, r.part == r.end && i == r.endChunk
-	sealed := r.buf[:min(ChunkSize, p.Size-i*ChunkSize)+tagSize]
+
+	part := r.object.parts[r.part]
+	number := int64(r.chunker.next)
+	endsPart := number == chunks(part.Size)-1
+	endsRange := r.part == r.endPart && number == r.endChunk
+
+	sealed := r.buf[:min(ChunkSize, part.Size-number*ChunkSize)+tagSize]
 	if _, err := io.ReadFull(r.body, sealed); err != nil {
-		return fmt.Errorf("reading chunk %d: %w", i, noEOF(err))
+		return fmt.Errorf("reading chunk %d: %w", number, noEOF(err))
 	}
-	plain, err := r.chunk.open(sealed, sealed, last)
+	plain, err := r.chunker.open(sealed, sealed, endsPart)
 	if err != nil {
-		return fmt.Errorf("part %d: %w", p.Number, err)
+		return fmt.Errorf("part %d: %w", part.Number, err)
 	}
-	if done && r.footer > 0 {
+	if endsRange && r.footerSize > 0 {
 		if err := r.checkFooter(); err != nil {
 			return err
 		}
 	}
-	plain, r.skip = plain[r.skip:], 0
+
+	plain = plain[r.skip:]
+	r.skip = 0
 	r.plain = plain[:min(r.left, int64(len(plain)))]
 	r.left -= int64(len(r.plain))
-	if done {
-		r.part = r.end + 1
-	} else if last {
+
+	switch {
+	case endsRange:
+		r.part = r.endPart + 1
+	case endsPart:
 		r.part++
-		r.headless = false
-		r.begin(0)
+		r.pastHeader = false
+		r.beginPart(0)
 	}
 	return nil
 }
@@ -207,24 +268,36 @@ func (r *ObjectReader) Read(p []byte) (int, error) {
 }
 
 // WriteTo implements [io.WriterTo], so io.Copy needs no buffer.
-func (r *ObjectReader) WriteTo(w io.Writer) (total int64, err error) {
-	for err == nil && r.fill() == nil {
-		var n int
-		n, err = w.Write(r.plain)
-		total, r.plain = total+int64(n), nil
+func (r *ObjectReader) WriteTo(w io.Writer) (int64, error) {
+	var total int64
+	for {
+		err := r.fill()
+		if err == io.EOF {
+			return total, nil
+		}
+		if err != nil {
+			return total, err
+		}
+
+		n, err := w.Write(r.plain)
+		total += int64(n)
+		r.plain = nil
+		if err != nil {
+			return total, err
+		}
 	}
-	if r.err == io.EOF {
-		return total, err
-	}
-	return total, cmp.Or(err, r.err)
 }
 
 // Close frees the buffer and closes the source.
 func (r *ObjectReader) Close() error {
+	// A reader has no buffer if it is closed, or if it has fetched nothing.
 	if r.buf == nil {
-		return nil // closed before, or nothing was fetched
+		return nil
 	}
+
 	r.buf.free()
-	r.buf, r.plain, r.err = nil, nil, errors.New("reader is closed")
+	r.buf = nil
+	r.plain = nil
+	r.err = errors.New("reader is closed")
 	return r.body.Close()
 }

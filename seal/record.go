@@ -36,6 +36,7 @@ type Part struct {
 	Checksum []byte   // of the plaintext, by the algorithm of the object, or nil
 }
 
+// Sealed returns the size of the part after sealing, in bytes.
 func (p Part) Sealed() int64 { return SealedSize(p.Size) }
 
 // Checksum is a checksum in S3's notation.
@@ -81,7 +82,12 @@ var (
 	}.DecMode())
 )
 
+// encode checks r, and returns its canonical encoding.
 func (r Record) encode() ([]byte, error) {
+	if err := r.check(); err != nil {
+		return nil, err
+	}
+
 	w := wireRecord{
 		Size: r.Size, Parts: r.Parts, ETag: r.ETag, Checksums: r.Checksums, Headers: r.Headers, Meta: r.Meta,
 		Writer: r.Writer, Bucket: r.Bucket, Key: r.Key,
@@ -89,9 +95,7 @@ func (r Record) encode() ([]byte, error) {
 	if !r.Created.IsZero() {
 		w.Created = r.Created.UnixNano()
 	}
-	if err := r.check(); err != nil {
-		return nil, err
-	}
+
 	b, err := encMode.Marshal(w)
 	if err != nil {
 		return nil, fmt.Errorf("encoding record: %w", err)
@@ -112,7 +116,8 @@ func decodeKnown(data []byte, wire any, keys ...uint64) (known, rest []byte, err
 	if err != nil {
 		return nil, nil, err
 	}
-	if again, err := encMode.Marshal(fields); err != nil || !bytes.Equal(again, data[:len(data)-len(rest)]) {
+	again, err := encMode.Marshal(fields)
+	if err != nil || !bytes.Equal(again, data[:len(data)-len(rest)]) {
 		return nil, nil, errors.New("the map is not canonical")
 	}
 
@@ -132,6 +137,7 @@ func decodeRecord(padded []byte) (Record, int, error) {
 	if err != nil {
 		return Record{}, 0, fmt.Errorf("decoding record (%v): %w", err, ErrCorrupt)
 	}
+
 	r := Record{
 		Size: w.Size, Parts: w.Parts, ETag: w.ETag, Checksums: w.Checksums, Headers: w.Headers, Meta: w.Meta,
 		Writer: w.Writer, Bucket: w.Bucket, Key: w.Key,
@@ -139,15 +145,15 @@ func decodeRecord(padded []byte) (Record, int, error) {
 	if w.Created != 0 {
 		r.Created = time.Unix(0, w.Created).UTC()
 	}
+
 	again, err := r.encode()
 	if err != nil {
 		return Record{}, 0, fmt.Errorf("record (%v): %w", err, ErrCorrupt)
 	}
-	n := len(padded) - len(rest)
-	if !bytes.Equal(again, known) || len(bytes.TrimLeft(rest, "\x00")) != 0 {
+	if !bytes.Equal(again, known) || !allZero(rest) {
 		return Record{}, 0, fmt.Errorf("record is not canonical: %w", ErrCorrupt)
 	}
-	return r, n, nil
+	return r, len(padded) - len(rest), nil
 }
 
 // check verifies the numbers and sizes in the table of parts.
@@ -158,9 +164,11 @@ func (r Record) check() error {
 	if len(r.Parts) == 0 {
 		return nil
 	}
+
 	var sum int64
 	for i, p := range r.Parts {
-		if p.Number < 1 || p.Number > MaxParts || i > 0 && p.Number <= r.Parts[i-1].Number {
+		ascends := i == 0 || p.Number > r.Parts[i-1].Number
+		if p.Number < 1 || p.Number > MaxParts || !ascends {
 			return fmt.Errorf("part numbers are not ascending at %d", p.Number)
 		}
 		if p.Size < 0 || p.Size > r.Size-sum {
@@ -168,6 +176,7 @@ func (r Record) check() error {
 		}
 		sum += p.Size
 	}
+
 	if sum != r.Size {
 		return fmt.Errorf("parts of %d bytes in an object of %d", sum, r.Size)
 	}
@@ -176,6 +185,7 @@ func (r Record) check() error {
 
 // clone returns a copy of r with its own lists of parts and checksums.
 func (r Record) clone() Record {
-	r.Parts, r.Checksums = slices.Clone(r.Parts), slices.Clone(r.Checksums)
+	r.Parts = slices.Clone(r.Parts)
+	r.Checksums = slices.Clone(r.Checksums)
 	return r
 }

@@ -1,5 +1,5 @@
-// Package seal encrypts objects for a backend that is not trusted. To seal means to encrypt and authenticate; to open is
-// the inverse.
+// Package seal encrypts objects for a backend that is not trusted. To seal means to encrypt and authenticate; to open
+// is the inverse.
 //
 //	object       = part+ [footer]
 //	part         = part header, chunk+
@@ -45,12 +45,14 @@ var ErrVersion = errors.New("unknown format version")
 
 // Seal seals a small object and binds it to name. If name is empty, the object is not bound.
 func (k *Keys) Seal(name string, plain []byte) []byte {
-	var b bytes.Buffer
-	b.Grow(int(SealedSize(int64(len(plain)))))
-	w := must(NewWriter(&b, k, Options{Name: name}))
-	_, err := w.Write(plain)
-	must(w, errors.Join(err, w.Close())) // writing to a bytes.Buffer never fails
-	return b.Bytes()
+	var sealed bytes.Buffer
+	sealed.Grow(int(SealedSize(int64(len(plain)))))
+
+	// Writing to a bytes.Buffer never fails.
+	w := must(NewWriter(&sealed, k, Options{Name: name}))
+	must(w.Write(plain))
+	must(w, w.Close())
+	return sealed.Bytes()
 }
 
 // Open opens what [Keys.Seal] returned. It returns verified bytes or an error, never both.
@@ -61,6 +63,7 @@ func (k *Keys) Open(name string, sealed []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer r.Close()
+
 	plain := bytes.NewBuffer(make([]byte, 0, len(sealed)))
 	if _, err := io.Copy(plain, r); err != nil {
 		return nil, fmt.Errorf("opening %q: %w", name, err)

@@ -8,7 +8,7 @@ const ChunkSize = 1 << chunkLog2
 // MaxParts is the highest part number, as in S3.
 const MaxParts = 10000
 
-// maxSize limits the size of an object, so that no sum of sizes overflows. No store accepts such large
+// maxSize limits the size of an object, so that no sum of sizes overflows. No backend accepts such large
 // objects.
 const maxSize = 1 << 56
 
@@ -27,9 +27,9 @@ func SealedSize(plain int64) int64 {
 // an object of one part with a footer of f bytes, use PlainSize(size - f).
 func PlainSize(sealed int64) (int64, error) {
 	body := sealed - headerSize
-	n := (body + chunkSealed - 1) / chunkSealed
-	plain := body - n*tagSize
-	if body < tagSize || sealed > 2*maxSize || chunks(plain) != n {
+	chunkCount := (body + chunkSealed - 1) / chunkSealed
+	plain := body - chunkCount*tagSize
+	if body < tagSize || sealed > 2*maxSize || chunks(plain) != chunkCount {
 		return 0, fmt.Errorf("%d bytes is not a possible size of a sealed object: %w", sealed, ErrCorrupt)
 	}
 	return plain, nil

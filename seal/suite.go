@@ -12,6 +12,7 @@ import (
 // Suite is the cipher of an object.
 type Suite byte
 
+// The ciphers.
 const (
 	SuiteAES    Suite = 1 // AES-256-GCM
 	SuiteChaCha Suite = 2 // XChaCha20-Poly1305
@@ -20,19 +21,24 @@ const (
 // DefaultSuite is AES if the processor has instructions for it. Without them, AES is ten times slower, and its running
 // time reveals information about the key.
 func DefaultSuite() Suite {
-	fast := false
-	switch runtime.GOARCH {
-	case "amd64":
-		fast = cpu.X86.HasAES && cpu.X86.HasPCLMULQDQ
-	case "arm64":
-		fast = cpu.ARM64.HasAES && cpu.ARM64.HasPMULL || runtime.GOOS == "darwin"
-	case "s390x":
-		fast = cpu.S390X.HasAES && cpu.S390X.HasAESGCM
-	}
-	if fast {
+	if hasHardwareGCM() {
 		return SuiteAES
 	}
 	return SuiteChaCha
+}
+
+// hasHardwareGCM reports whether the processor has instructions for AES and for the hash of GCM.
+func hasHardwareGCM() bool {
+	switch runtime.GOARCH {
+	case "amd64":
+		return cpu.X86.HasAES && cpu.X86.HasPCLMULQDQ
+	case "arm64":
+		return (cpu.ARM64.HasAES && cpu.ARM64.HasPMULL) || runtime.GOOS == "darwin"
+	case "s390x":
+		return cpu.S390X.HasAES && cpu.S390X.HasAESGCM
+	default:
+		return false
+	}
 }
 
 func (s Suite) known() bool { return s == SuiteAES || s == SuiteChaCha }
@@ -49,10 +55,12 @@ func (s Suite) aead(key [32]byte) cipher.AEAD {
 // zeroNonce is for keys that seal exactly one message.
 var zeroNonce [chacha20poly1305.NonceSizeX]byte
 
-func sealOnce(a cipher.AEAD, dst, plain, data []byte) []byte {
-	return a.Seal(dst, zeroNonce[:a.NonceSize()], plain, data)
+// sealOnce appends the sealed plain to dst, and authenticates the associated data. The key of a must seal nothing else.
+func sealOnce(a cipher.AEAD, dst, plain, associated []byte) []byte {
+	return a.Seal(dst, zeroNonce[:a.NonceSize()], plain, associated)
 }
 
-func openOnce(a cipher.AEAD, dst, sealed, data []byte) ([]byte, error) {
-	return a.Open(dst, zeroNonce[:a.NonceSize()], sealed, data)
+// openOnce is the inverse of sealOnce.
+func openOnce(a cipher.AEAD, dst, sealed, associated []byte) ([]byte, error) {
+	return a.Open(dst, zeroNonce[:a.NonceSize()], sealed, associated)
 }

@@ -342,7 +342,7 @@ func (m *maker) emptyLast() []byte {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	h := key.h
+	h := key.header
 	c := newChunker(key.partCipher(h.partSalt, 0))
 	b := h.append(nil)
 	b = append(b, c.seal(nil, noise(1, ChunkSize), false)...)
@@ -356,7 +356,7 @@ func (m *maker) forgedFooters() {
 		if err != nil {
 			m.t.Fatal(err)
 		}
-		h := key.h
+		h := key.header
 		b := append(h.append(nil), newChunker(key.partCipher(h.partSalt, 0)).seal(nil, nil, true)...)
 		padded := make([]byte, footerUnit-32-tagSize)
 		copy(padded, record)

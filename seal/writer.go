@@ -10,8 +10,8 @@ import (
 // was not closed does not open. To abandon an object, for example after a wrong checksum, do not close
 // the Writer.
 type Writer struct {
-	part *PartWriter
-	rec  Record
+	part   *PartWriter
+	record Record
 }
 
 // NewWriter seals a new object and writes it to w. It writes nothing before the first chunk is full.
@@ -26,7 +26,7 @@ func NewWriter(w io.Writer, k *Keys, o Options) (*Writer, error) {
 // NewWriter seals the only part of an object and writes it to w, with a footer if the object has one. After a failed
 // write, call it again to start from the beginning.
 func (o *ObjectKey) NewWriter(w io.Writer) (*Writer, error) {
-	if o.h.flags&flagMultipart != 0 {
+	if o.header.isMultipart() {
 		return nil, errors.New("sealing a multipart object as one stream")
 	}
 	p, err := o.newPartWriter(w, 0)
@@ -36,10 +36,11 @@ func (o *ObjectKey) NewWriter(w io.Writer) (*Writer, error) {
 	return &Writer{part: p}, nil
 }
 
+// ObjectKey returns the data key of the object.
 func (w *Writer) ObjectKey() *ObjectKey { return w.part.key }
 
 // SetRecord sets the attributes for the footer. Call it before Close. The Writer sets Size and Parts.
-func (w *Writer) SetRecord(r Record) { w.rec = r }
+func (w *Writer) SetRecord(r Record) { w.record = r }
 
 // Write seals and writes all chunks that are complete.
 func (w *Writer) Write(p []byte) (int, error) { return w.part.Write(p) }
@@ -47,19 +48,22 @@ func (w *Writer) Write(p []byte) (int, error) { return w.part.Write(p) }
 // Close writes the last chunk and the footer. It does not close the underlying writer.
 func (w *Writer) Close() error {
 	key := w.part.key
-	if key.h.flags&flagFooter == 0 {
+	if !key.header.hasFooter() {
 		return w.part.Close()
 	}
+
 	// Seal the footer first: a record that is too large must not leave an incomplete object.
-	w.rec.Size, w.rec.Parts = w.part.size, nil
-	footer, err := key.sealFooter(w.rec, w.part.salt[:])
+	w.record.Size = w.part.size
+	w.record.Parts = nil
+	footer, err := key.sealFooter(w.record, w.part.salt[:])
 	if err != nil {
 		return err
 	}
+
 	if err := w.part.Close(); err != nil {
 		return err
 	}
-	if _, err := w.part.w.Write(footer); err != nil {
+	if _, err := w.part.dst.Write(footer); err != nil {
 		return fmt.Errorf("writing footer: %w", err)
 	}
 	return nil
@@ -68,23 +72,23 @@ func (w *Writer) Close() error {
 // PartWriter seals one part of a multipart object. Parts may be sealed in any order and concurrently.
 // Each attempt has a random salt, and so its own key.
 type PartWriter struct {
-	w      io.Writer
-	key    *ObjectKey
-	salt   [32]byte
-	number uint16
-	chunk  *chunker
-	buf    *buffer
-	n      int   // number of bytes of plaintext in buf, at most ChunkSize
-	size   int64 // number of bytes of plaintext so far
-	headed bool  // the header is written
-	err    error // returned by all later calls
+	dst         io.Writer
+	key         *ObjectKey
+	salt        [32]byte
+	number      uint16
+	chunker     *chunker
+	buf         *buffer
+	buffered    int   // number of bytes of plaintext in buf, at most ChunkSize
+	size        int64 // number of bytes of plaintext so far
+	wroteHeader bool  // the header is written
+	err         error // returned by all later calls
 }
 
 var errClosed = errors.New("writer is closed")
 
 // NewPartWriter seals part number (1 to [MaxParts]) and writes it to w.
 func (o *ObjectKey) NewPartWriter(w io.Writer, number int) (*PartWriter, error) {
-	if o.h.flags&flagMultipart == 0 {
+	if !o.header.isMultipart() {
 		return nil, errors.New("sealing a part of an object that is not multipart")
 	}
 	if number < 1 || number > MaxParts {
@@ -94,11 +98,11 @@ func (o *ObjectKey) NewPartWriter(w io.Writer, number int) (*PartWriter, error) 
 }
 
 func (o *ObjectKey) newPartWriter(w io.Writer, number uint16) (*PartWriter, error) {
-	p := &PartWriter{w: w, key: o, number: number}
-	if _, err := io.ReadFull(o.rnd, p.salt[:]); err != nil {
+	p := &PartWriter{dst: w, key: o, number: number}
+	if _, err := io.ReadFull(o.random, p.salt[:]); err != nil {
 		return nil, fmt.Errorf("drawing a part salt: %w", err)
 	}
-	p.chunk = newChunker(o.partCipher(p.salt, number))
+	p.chunker = newChunker(o.partCipher(p.salt, number))
 	return p, nil
 }
 
@@ -110,9 +114,11 @@ func (p *PartWriter) Write(b []byte) (int, error) {
 	if p.buf == nil {
 		p.buf = getBuffer()
 	}
+
 	total := len(b)
 	for len(b) > 0 {
-		if p.n == 0 && len(b) > ChunkSize { // complete chunks are not copied
+		// Complete chunks are sealed without a copy.
+		if p.buffered == 0 && len(b) > ChunkSize {
 			if err := p.flush(b[:ChunkSize], false); err != nil {
 				return total - len(b), err
 			}
@@ -120,14 +126,16 @@ func (p *PartWriter) Write(b []byte) (int, error) {
 			b = b[ChunkSize:]
 			continue
 		}
-		if p.n == ChunkSize {
+
+		if p.buffered == ChunkSize {
 			if err := p.flush(p.buf[:ChunkSize], false); err != nil {
 				return total - len(b), err
 			}
-			p.n = 0
+			p.buffered = 0
 		}
-		n := copy(p.buf[p.n:ChunkSize], b)
-		p.n += n
+
+		n := copy(p.buf[p.buffered:ChunkSize], b)
+		p.buffered += n
 		p.size += int64(n)
 		b = b[n:]
 	}
@@ -136,16 +144,19 @@ func (p *PartWriter) Write(b []byte) (int, error) {
 
 // flush seals a chunk into buf and writes it. plain may be in buf.
 func (p *PartWriter) flush(plain []byte, last bool) error {
-	if !p.headed {
-		h := p.key.h
-		h.partSalt, h.number = p.salt, p.number
-		if _, err := p.w.Write(h.append(make([]byte, 0, headerSize))); err != nil {
+	if !p.wroteHeader {
+		h := p.key.header
+		h.partSalt = p.salt
+		h.number = p.number
+		if _, err := p.dst.Write(h.append(make([]byte, 0, headerSize))); err != nil {
 			return p.fail(fmt.Errorf("writing header: %w", err))
 		}
-		p.headed = true
+		p.wroteHeader = true
 	}
-	if _, err := p.w.Write(p.chunk.seal(p.buf[:], plain, last)); err != nil {
-		return p.fail(fmt.Errorf("writing chunk %d: %w", p.chunk.next-1, err))
+
+	sealed := p.chunker.seal(p.buf[:], plain, last)
+	if _, err := p.dst.Write(sealed); err != nil {
+		return p.fail(fmt.Errorf("writing chunk %d: %w", p.chunker.next-1, err))
 	}
 	return nil
 }
@@ -168,7 +179,8 @@ func (p *PartWriter) Close() error {
 	if p.buf == nil {
 		p.buf = getBuffer()
 	}
-	if err := p.flush(p.buf[:p.n], true); err != nil {
+
+	if err := p.flush(p.buf[:p.buffered], true); err != nil {
 		return err
 	}
 	p.fail(errClosed)
