@@ -278,7 +278,7 @@ func TestIndependentDecoder(t *testing.T) {
 			}
 			return b
 		}
-		d := newDecoder(field("key"), field("store"))
+		d := newDecoder(field("key"), field("repository"))
 		var plain []byte
 		switch head["kind"] {
 		case "object":

@@ -72,7 +72,7 @@ func TestDerive(t *testing.T) {
 		what string
 		key  [32]byte
 	}{
-		{"a", k.Derive("a")}, {"b", k.Derive("b")}, {"empty", k.Derive("")}, {"store", key.Keys(NewID()).Derive("a")},
+		{"a", k.Derive("a")}, {"b", k.Derive("b")}, {"empty", k.Derive("")}, {"repository", key.Keys(NewID()).Derive("a")},
 		{"key", NewKey().Keys(repository).Derive("a")}, {"like wrap", k.Derive("coffer seal wrap v1")},
 	} {
 		if other, ok := seen[c.key]; ok {
@@ -117,7 +117,7 @@ func TestID(t *testing.T) {
 	}
 	for _, s := range []string{"", "12", strings.Repeat("x", 32), strings.Repeat("0", 34)} {
 		if _, err := ParseID(s); err == nil {
-			t.Errorf("%q was accepted as a store id", s)
+			t.Errorf("%q was accepted as an id", s)
 		}
 	}
 }

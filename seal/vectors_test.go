@@ -68,7 +68,7 @@ func (v vector) keys(tb testing.TB) *Keys {
 	if err != nil {
 		tb.Fatal(err)
 	}
-	return key.Keys(ID(v.field(tb, "store")))
+	return key.Keys(ID(v.field(tb, "repository")))
 }
 
 // open opens the object, name or envelope of the vector.
@@ -150,7 +150,7 @@ func writeVectors(t *testing.T) {
 	t.Helper()
 	for _, v := range makeVectors(t) {
 		var b bytes.Buffer
-		for _, name := range []string{"expect", "kind", "comment", "key", "store", "bucket", "name", "plain-sha256"} {
+		for _, name := range []string{"expect", "kind", "comment", "key", "repository", "bucket", "name", "plain-sha256"} {
 			if value := v.head[name]; value != "" {
 				fmt.Fprintf(&b, "%s: %s\n", name, value)
 			}
@@ -199,7 +199,7 @@ func random(label string) io.Reader {
 func (m *maker) add(file, expect, kind, bucket, name, comment string, body []byte) {
 	raw := m.key.Bytes()
 	v := vector{file, map[string]string{
-		"expect": expect, "kind": kind, "comment": comment, "key": hex.EncodeToString(raw[:]), "store": m.sid.String(),
+		"expect": expect, "kind": kind, "comment": comment, "key": hex.EncodeToString(raw[:]), "repository": m.sid.String(),
 		"bucket": hex.EncodeToString([]byte(bucket)), "name": hex.EncodeToString([]byte(name)),
 	}, body}
 	if expect == "success" {
