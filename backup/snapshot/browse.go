@@ -16,49 +16,77 @@ import (
 var ErrNoPath error = store.NotExist("there is no such file or folder")
 
 // Browser reads the snapshots of one repository. It is safe for concurrent use.
-type Browser struct{ st *store.Store }
+type Browser struct{ storage *store.Store }
 
 // NewBrowser returns a Browser for the chunks in st.
 func NewBrowser(st *store.Store) *Browser { return &Browser{st} }
 
 // Prefetch prepares reads in many snapshots, so that they need not wait for one request after the other.
 func (r *Browser) Prefetch(ctx context.Context, all []*Snapshot) {
-	r.st.Prefetch(ctx, Roots(all))
+	r.storage.Prefetch(ctx, Roots(all))
 }
 
 // Entry describes a file, directory or other object of a snapshot. Names can contain any byte except "/" and NUL.
 type Entry struct {
-	Name    string            `json:"name"`
-	Type    string            `json:"type"` // "file", "dir", "symlink", "fifo", "chardev", "blockdev"
-	Mode    uint32            `json:"mode"` // permission bits with setuid, setgid and sticky: 0 to 07777
-	UID     uint32            `json:"uid"`
-	GID     uint32            `json:"gid"`
-	Size    int64             `json:"size"`
-	ModTime time.Time         `json:"mtime"`
-	Target  string            `json:"target,omitempty"` // of a symlink
-	Inode   uint64            `json:"inode"`
-	Links   bool              `json:"links,omitempty"`  // has other hard links
-	Device  uint64            `json:"device,omitempty"` // with Links: entries with the same Device, Inode and content are one file
-	Major   uint32            `json:"major,omitempty"`  // of a device
-	Minor   uint32            `json:"minor,omitempty"`  // of a device
-	Xattrs  map[string][]byte `json:"xattrs,omitempty"`
-	Count   uint64            `json:"-"`                 // of a directory: number of entries at all depths
-	Changed bool              `json:"changed,omitempty"` // the file changed while it was read; or it could not be read, and this is its old content
-	Missing bool              `json:"missing,omitempty"` // the file could not be read, and no earlier snapshot contains it; only the metadata is stored
+	Name    string    `json:"name"`
+	Type    string    `json:"type"` // "file", "dir", "symlink", "fifo", "chardev", "blockdev"
+	Mode    uint32    `json:"mode"` // permission bits with setuid, setgid and sticky: 0 to 07777
+	UID     uint32    `json:"uid"`
+	GID     uint32    `json:"gid"`
+	Size    int64     `json:"size"`
+	ModTime time.Time `json:"mtime"`
+	Target  string    `json:"target,omitempty"` // of a symlink
+	Inode   uint64    `json:"inode"`
+	Links   bool      `json:"links,omitempty"` // has other hard links
+
+	// Device is set with Links. Entries with the same Device, Inode and content are one file.
+	Device uint64 `json:"device,omitempty"`
+
+	Major  uint32            `json:"major,omitempty"` // of a device
+	Minor  uint32            `json:"minor,omitempty"` // of a device
+	Xattrs map[string][]byte `json:"xattrs,omitempty"`
+	Count  uint64            `json:"-"` // of a directory: number of entries at all depths
+
+	// Changed means that the file changed while it was read, or that it was unreadable and this is its old content.
+	Changed bool `json:"changed,omitempty"`
+
+	// Missing means that the file was unreadable, and no earlier snapshot contains it. Only its metadata is stored.
+	Missing bool `json:"missing,omitempty"`
 }
 
 // Dir reports whether e is a directory.
 func (e Entry) Dir() bool { return e.Type == "dir" }
 
-var typeNames = map[tree.Type]string{tree.File: "file", tree.Dir: "dir", tree.Symlink: "symlink",
-	tree.FIFO: "fifo", tree.CharDevice: "chardev", tree.BlockDevice: "blockdev"}
+var typeNames = map[tree.Type]string{
+	tree.File:        "file",
+	tree.Dir:         "dir",
+	tree.Symlink:     "symlink",
+	tree.FIFO:        "fifo",
+	tree.CharDevice:  "chardev",
+	tree.BlockDevice: "blockdev",
+}
 
 // entryOf converts an entry to its public form.
 func entryOf(e *tree.Entry) Entry {
-	out := Entry{Name: e.Name, Type: typeNames[e.Type], Mode: e.Mode, UID: e.UID, GID: e.GID, Size: e.Size,
-		ModTime: time.Unix(e.Mtime.Sec, int64(e.Mtime.Nsec)), Target: e.Target, Inode: e.Inode,
-		Links: e.Type != tree.Dir && e.Flags&tree.Linked != 0, Device: e.Device, Major: e.Major, Minor: e.Minor,
-		Count: e.Count, Changed: e.Flags&tree.Changed != 0, Missing: e.Flags&tree.Missing != 0}
+	out := Entry{
+		Name:    e.Name,
+		Type:    typeNames[e.Type],
+		Mode:    e.Mode,
+		UID:     e.UID,
+		GID:     e.GID,
+		Size:    e.Size,
+		ModTime: time.Unix(e.Mtime.Sec, int64(e.Mtime.Nsec)),
+		Target:  e.Target,
+		Inode:   e.Inode,
+		Links:   e.Type != tree.Dir && e.Flags&tree.Linked != 0,
+		Device:  e.Device,
+		Major:   e.Major,
+		Minor:   e.Minor,
+		Count:   e.Count,
+		Changed: e.Flags&tree.Changed != 0,
+		Missing: e.Flags&tree.Missing != 0,
+	}
+
 	if len(e.Xattrs) > 0 {
 		out.Xattrs = make(map[string][]byte, len(e.Xattrs))
 		for _, x := range e.Xattrs {
@@ -75,7 +103,9 @@ func (r *Browser) find(ctx context.Context, s *Snapshot, name string) (tree.Entr
 		if e.Type != tree.Dir {
 			return e, fmt.Errorf("%q in snapshot %.8s: %w", name, s.ID, ErrNoPath)
 		}
-		child, err := r.st.Child(ctx, e.Subtree, part)
+		child, err := r.storage.Child(ctx, e.Subtree, part)
+
+		// Only the bare error means an unknown name. A wrapped error means that the directory is lost.
 		if err == report.ErrNotExist {
 			err = ErrNoPath
 		}
@@ -119,14 +149,18 @@ func (r *Browser) walk(ctx context.Context, name string, e *tree.Entry, fn func(
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := fn(name, entryOf(e)); err != nil || e.Type != tree.Dir || e.Flags&tree.Missing != 0 {
+	if err := fn(name, entryOf(e)); err != nil {
 		return err
 	}
-	entries, err := r.st.Dir(ctx, e.Subtree)
+	if e.Type != tree.Dir || e.Flags&tree.Missing != 0 {
+		return nil
+	}
+
+	entries, err := r.storage.Dir(ctx, e.Subtree)
 	if err != nil {
 		return fmt.Errorf("directory %q: %w", name, err)
 	}
-	r.st.Prefetch(ctx, store.Subtrees(entries))
+	r.storage.Prefetch(ctx, store.Subtrees(entries))
 	for i := range entries {
 		if err := r.walk(ctx, tree.Join(name, entries[i].Name), &entries[i], fn); err != nil {
 			return err
@@ -150,8 +184,8 @@ func (r *Browser) ReadFile(ctx context.Context, s *Snapshot, name string) (*io.S
 
 // fileReader reads a file until ctx is done.
 type fileReader struct {
-	ctx context.Context
-	f   *File
+	ctx  context.Context
+	file *File
 }
 
-func (r fileReader) ReadAt(p []byte, off int64) (int, error) { return r.f.ReadAt(r.ctx, p, off) }
+func (r fileReader) ReadAt(p []byte, off int64) (int, error) { return r.file.ReadAt(r.ctx, p, off) }

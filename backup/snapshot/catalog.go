@@ -64,24 +64,29 @@ func (c *Catalog) Rewind(ctx context.Context, t time.Time) ([]*Snapshot, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	forgotten = slices.DeleteFunc(forgotten, func(s *Snapshot) bool { return s.Incomplete })
-	return newestVersions(slices.DeleteFunc(append(l.Counted, forgotten...), func(s *Snapshot) bool { return !s.storedBy(t) })), l.Err()
+	all := slices.Concat(l.Counted, forgotten)
+	all = slices.DeleteFunc(all, func(s *Snapshot) bool { return !s.storedBy(t) })
+	return newestVersions(all), l.Err()
 }
 
 // Remembered returns the snapshots that this machine has seen, oldest first. It reads them from the cache and makes no
 // request.
-func (c *Catalog) Remembered(ctx context.Context) (all []*Snapshot) {
+func (c *Catalog) Remembered(ctx context.Context) []*Snapshot {
+	// With a canceled context, an object outside the cache is not fetched.
 	ctx, cancel := context.WithCancel(ctx)
-	cancel() // so that a snapshot outside the cache is not fetched
-	for _, n := range c.Store.KeptNames("tombstones") {
-		if b, err := c.Store.CachedDoc(ctx, store.TombstoneDir, n); err == nil {
-			if x, err := DecodeTombstone(n, b); err == nil {
-				c.Store.MarkRemoved(x.Names)
-			}
-		}
+	cancel()
+
+	for _, name := range c.Store.KeptNames("tombstones") {
+		// Without a request, nothing can be done about a damaged copy.
+		_, _ = c.loadTombstone(ctx, name)
 	}
-	for _, n := range c.Store.KeptNames("snapshots") {
-		if s, err := c.snapshot(ctx, n); err == nil && !c.Store.Removed(n) {
+
+	var all []*Snapshot
+	for _, name := range c.Store.KeptNames("snapshots") {
+		s, err := c.snapshot(ctx, name)
+		if err == nil && !c.Store.Removed(name) {
 			all = append(all, s)
 		}
 	}
@@ -90,13 +95,14 @@ func (c *Catalog) Remembered(ctx context.Context) (all []*Snapshot) {
 
 // Listing contains the snapshots of a target, by their state.
 type Listing struct {
-	Counted      []*Snapshot             // no tombstone names them
-	Removed      []pack.Name             // still there, but a tombstone names them
-	Damaged      []BadObject             // snapshots that cannot be decrypted or parsed
-	Missing      []SeenObject            // snapshots that this machine has seen, and that are gone
+	Counted []*Snapshot  // no tombstone names them
+	Removed []pack.Name  // still there, but a tombstone names them
+	Damaged []BadObject  // snapshots that cannot be decrypted or parsed
+	Missing []SeenObject // snapshots that this machine has seen, and that are gone
+
 	stored       map[pack.Name]time.Time // when the backend received each listed snapshot
 	unread       []unread                // describes Damaged and Missing
-	tombstoneErr error                   // not nil: a tombstone cannot be read, so it is unknown which snapshots count
+	tombstoneErr error                   // a tombstone cannot be read, so it is unknown which snapshots count
 }
 
 // BadObject is an object that does not open, and why.
@@ -109,16 +115,24 @@ type BadObject struct {
 func (l *Listing) Err() error {
 	err := l.tombstoneErr
 	if len(l.Missing) > 0 {
-		oldest := slices.MinFunc(l.Missing, func(a, b SeenObject) int { return cmp.Compare(a.Time, b.Time) })
-		err = joinErrors(fmt.Errorf("%w: it lacks %s, the oldest from %s", ErrRollback, human.Count(len(l.Missing), "backup"), human.When(time.Unix(oldest.Time, 0), time.Now())), err)
+		err = joinErrors(rollbackError(l.Missing), err)
 	}
 	if len(l.Damaged) > 0 {
 		err = joinErrors(fmt.Errorf("%w: %w", ErrBadSnapshot, l.Damaged[0].Err), err)
 	}
+
 	if err == nil || l.tombstoneErr != nil {
 		return err
 	}
 	return &listingError{error: err, unread: l.unread}
+}
+
+// rollbackError returns an ErrRollback that describes the missing snapshots.
+func rollbackError(missing []SeenObject) error {
+	oldest := slices.MinFunc(missing, func(a, b SeenObject) int { return cmp.Compare(a.Time, b.Time) })
+	count := human.Count(len(missing), "backup")
+	when := human.When(time.Unix(oldest.Time, 0), time.Now())
+	return fmt.Errorf("%w: it lacks %s, the oldest from %s", ErrRollback, count, when)
 }
 
 // joinErrors joins two errors. The second may be nil.
@@ -131,27 +145,33 @@ func joinErrors(err, second error) error {
 
 // Listing reads all snapshots, and finds those that this machine has seen and that are missing now.
 func (c *Catalog) Listing(ctx context.Context) (*Listing, error) {
-	l := &Listing{stored: make(map[pack.Name]time.Time)}
-	if _, l.tombstoneErr = c.ReadTombstones(ctx); l.tombstoneErr != nil && !errors.Is(l.tombstoneErr, ErrBadTombstone) {
-		return nil, l.tombstoneErr
+	_, err := c.ReadTombstones(ctx)
+	if err != nil && !errors.Is(err, ErrBadTombstone) {
+		return nil, err
 	}
+	l := &Listing{stored: make(map[pack.Name]time.Time), tombstoneErr: err}
+
 	var counting []pack.Name
-	if err := c.Store.List(ctx, store.SnapshotDir, func(n pack.Name, i upstream.Info) {
-		if l.stored[n] = i.ModTime; c.Store.Removed(n) {
-			l.Removed = append(l.Removed, n)
+	err = c.Store.List(ctx, store.SnapshotDir, func(name pack.Name, info upstream.Info) {
+		l.stored[name] = info.ModTime
+		if c.Store.Removed(name) {
+			l.Removed = append(l.Removed, name)
 		} else {
-			counting = append(counting, n)
+			counting = append(counting, name)
 		}
-	}); err != nil {
+	})
+	if err != nil {
 		return nil, err
 	}
 	c.Store.KeepOnly("snapshots", slices.Concat(counting, l.Removed))
+
 	if err := c.readSnapshots(ctx, l, counting); err != nil {
 		return nil, err
 	}
 	if err := c.findMissing(ctx, l); err != nil {
 		return nil, err
 	}
+
 	c.view(func(m *machineState) {
 		for _, o := range l.Damaged {
 			l.unread = append(l.unread, m.describe(o.Name, l.Counted))
@@ -166,17 +186,21 @@ func (c *Catalog) Listing(ctx context.Context) (*Listing, error) {
 
 // listAll is like Listing, and also reads the forgotten snapshots that still exist.
 func (c *Catalog) listAll(ctx context.Context) (l *Listing, forgotten []*Snapshot, err error) {
-	if l, err = c.Listing(ctx); err != nil {
+	l, err = c.Listing(ctx)
+	if err != nil {
 		return nil, nil, err
 	}
-	gone := &Listing{stored: l.stored}
-	err = c.readSnapshots(ctx, gone, l.Removed)
-	return l, gone.Counted, err
+
+	removed := &Listing{stored: l.stored}
+	err = c.readSnapshots(ctx, removed, l.Removed)
+	return l, removed.Counted, err
 }
 
 // readSnapshots reads snapshots and adds them to l.Counted, or to l.Damaged if they do not open.
 func (c *Catalog) readSnapshots(ctx context.Context, l *Listing, names []pack.Name) error {
-	found, errs := make([]*Snapshot, len(names)), make([]error, len(names))
+	found := make([]*Snapshot, len(names))
+	errs := make([]error, len(names))
+
 	var g errgroup.Group
 	g.SetLimit(store.Fetchers)
 	for i, n := range names {
@@ -188,12 +212,14 @@ func (c *Catalog) readSnapshots(ctx context.Context, l *Listing, names []pack.Na
 	if err := g.Wait(); err != nil {
 		return err
 	}
+
 	for i, err := range errs {
 		switch {
 		case err == nil:
 			found[i].stored = l.stored[names[i]]
 			l.Counted = append(l.Counted, found[i])
-		case errors.Is(err, report.ErrNotExist): // deleted since it was listed
+		case errors.Is(err, report.ErrNotExist):
+			// A prune has deleted it since it was listed.
 		case errors.Is(err, report.ErrCorrupt), errors.Is(err, report.ErrVersion):
 			l.Damaged = append(l.Damaged, BadObject{names[i], err})
 		default:
@@ -222,7 +248,8 @@ func (c *Catalog) awaitChanges(ctx context.Context) error {
 func (c *Catalog) findMissing(ctx context.Context, l *Listing) error {
 	c.view(func(m *machineState) {
 		for _, o := range m.Seen {
-			if _, listed := l.stored[o.Name]; !listed && !c.Store.Removed(o.Name) {
+			_, listed := l.stored[o.Name]
+			if !listed && !c.Store.Removed(o.Name) {
 				l.Missing = append(l.Missing, o)
 			}
 		}
@@ -240,6 +267,7 @@ func (c *Catalog) findMissing(ctx context.Context, l *Listing) error {
 	if err := c.NoteTombstones(ctx); err != nil {
 		return err
 	}
+
 	var names []pack.Name
 	for _, o := range l.Missing {
 		if !c.Store.Removed(o.Name) {
@@ -248,8 +276,11 @@ func (c *Catalog) findMissing(ctx context.Context, l *Listing) error {
 	}
 	listed := len(l.Counted)
 	err := c.readSnapshots(ctx, l, names)
+
+	foundByName := l.Counted[listed:]
 	l.Missing = slices.DeleteFunc(l.Missing, func(o SeenObject) bool {
-		return c.Store.Removed(o.Name) || slices.ContainsFunc(l.Counted[listed:], func(s *Snapshot) bool { return s.Name == o.Name })
+		found := slices.ContainsFunc(foundByName, func(s *Snapshot) bool { return s.Name == o.Name })
+		return found || c.Store.Removed(o.Name)
 	})
 	return err
 }
@@ -273,26 +304,39 @@ const CofferOrigin = "coffer:"
 // Copies returns the complete snapshots, prepared for another repository. With forgotten, it includes forgotten ones
 // that still exist. If some snapshots are missing or damaged, it returns the others and an error.
 func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot, err error) {
-	l, gone, err := c.listAll(ctx)
+	l, removed, err := c.listAll(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if forgotten {
-		l.Counted = append(l.Counted, gone...)
+		l.Counted = append(l.Counted, removed...)
 	}
+
 	c.view(func(m *machineState) {
 		for _, s := range newestVersions(l.Counted) {
-			if s.Incomplete || !m.owns(s) && s.belongsTo(m.History, m.Earlier, true) { // the copy of a thief's snapshot would count as this machine's
-				continue
+			// The copy of a thief's snapshot would count as this machine's.
+			fromThief := !m.owns(s) && s.belongsTo(m.History, m.Earlier, true)
+			if !s.Incomplete && !fromThief {
+				copies = append(copies, s.export())
 			}
-			x := *s
-			x.ID, x.Parent, x.Generation, x.replaced = "", "", 0, nil
-			x.Name, x.First, x.Replaces, x.Beside = pack.Name{}, pack.Name{}, nil, nil
-			x.Origin = cmp.Or(s.Origin, CofferOrigin+s.First.String())
-			copies = append(copies, x)
 		}
 	})
 	return copies, l.Err()
+}
+
+// export returns a copy of s without the fields that refer to objects of its repository.
+func (s *Snapshot) export() Snapshot {
+	exported := *s
+	exported.Origin = cmp.Or(s.Origin, CofferOrigin+s.First.String())
+	exported.ID = ""
+	exported.Name = pack.Name{}
+	exported.Parent = ""
+	exported.First = pack.Name{}
+	exported.Generation = 0
+	exported.Replaces = nil
+	exported.Beside = nil
+	exported.replaced = nil
+	return exported
 }
 
 // IsObject reports whether the object with this name, relative to the repository, is a snapshot.

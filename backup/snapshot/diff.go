@@ -1,6 +1,7 @@
 package snapshot
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -24,36 +25,59 @@ type Change struct {
 // be nil, and a snapshot may lack name. Files that were never saved count as absent. Diff does not read directories
 // that are equal.
 func (r *Browser) Diff(ctx context.Context, from, to *Snapshot, name string, fn func(Change) error) error {
-	var both [2]*tree.Entry
-	for i, s := range []*Snapshot{from, to} {
-		if s == nil {
-			continue
-		}
-		if e, err := r.find(ctx, s, name); err == nil {
-			both[i] = &e
-		} else if !errors.Is(err, ErrNoPath) {
-			return err
-		}
+	before, err := r.findOrNil(ctx, from, name)
+	if err != nil {
+		return err
 	}
-	return r.diff(ctx, "/"+strings.Join(tree.Split(name), "/"), both[0], both[1], fn)
+	after, err := r.findOrNil(ctx, to, name)
+	if err != nil {
+		return err
+	}
+	return r.diff(ctx, "/"+strings.Join(tree.Split(name), "/"), before, after, fn)
+}
+
+// findOrNil is like find, but returns nil if s is nil or lacks the path.
+func (r *Browser) findOrNil(ctx context.Context, s *Snapshot, name string) (*tree.Entry, error) {
+	if s == nil {
+		return nil, nil
+	}
+
+	e, err := r.find(ctx, s, name)
+	if errors.Is(err, ErrNoPath) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &e, nil
 }
 
 // diff compares the entries at one path. They may be nil.
 func (r *Browser) diff(ctx context.Context, name string, a, b *tree.Entry, fn func(Change) error) error {
-	if a, b = saved(a), saved(b); a == nil && b == nil || ctx.Err() != nil {
-		return ctx.Err()
+	if err := ctx.Err(); err != nil {
+		return err
 	}
+	a, b = saved(a), saved(b)
+	if a == nil && b == nil {
+		return nil
+	}
+
 	if kind := changed(a, b); kind != "" {
 		if err := fn(changeOf(name, kind, a, b)); err != nil {
 			return err
 		}
 	}
+
 	olds, err := r.below(ctx, a, b)
-	news, err2 := r.below(ctx, b, a)
-	if err = cmp.Or(err, err2); err != nil {
+	if err != nil {
 		return fmt.Errorf("directory %q: %w", name, err)
 	}
-	r.st.Prefetch(ctx, differingDirs(olds, news))
+	news, err := r.below(ctx, b, a)
+	if err != nil {
+		return fmt.Errorf("directory %q: %w", name, err)
+	}
+
+	r.storage.Prefetch(ctx, differingDirs(olds, news))
 	for x, y := range tree.Pairs(olds, news) {
 		if err := r.diff(ctx, tree.Join(name, cmp.Or(x, y).Name), x, y, fn); err != nil {
 			return err
@@ -77,6 +101,7 @@ func differingDirs(olds, news []tree.Entry) (nodes []chunk.ID) {
 	return nodes
 }
 
+// saved returns e, or nil if the backup could not read it.
 func saved(e *tree.Entry) *tree.Entry {
 	if e == nil || e.Flags&tree.Missing != 0 {
 		return nil
@@ -87,22 +112,23 @@ func saved(e *tree.Entry) *tree.Entry {
 func changeOf(name, kind string, a, b *tree.Entry) Change {
 	c := Change{Path: name, Kind: kind}
 	if a != nil {
-		e := entryOf(a)
-		c.Old = &e
+		c.Old = new(entryOf(a))
 	}
 	if b != nil {
-		e := entryOf(b)
-		c.New = &e
+		c.New = new(entryOf(b))
 	}
 	return c
 }
 
 // below returns the entries of a directory, or nothing if other is the same directory.
 func (r *Browser) below(ctx context.Context, e, other *tree.Entry) ([]tree.Entry, error) {
-	if e == nil || e.Type != tree.Dir || other != nil && other.Type == tree.Dir && other.Subtree == e.Subtree {
+	if e == nil || e.Type != tree.Dir {
 		return nil, nil
 	}
-	return r.st.Dir(ctx, e.Subtree)
+	if other != nil && other.Type == tree.Dir && other.Subtree == e.Subtree {
+		return nil, nil
+	}
+	return r.storage.Dir(ctx, e.Subtree)
 }
 
 // changed says how two entries differ. It ignores the content of directories.
@@ -114,18 +140,40 @@ func changed(a, b *tree.Entry) string {
 		return "removed"
 	case a.Type != b.Type:
 		return "type"
-	case a.Type == tree.File && (a.Size != b.Size || !slices.Equal(a.Content, b.Content) || !slices.Equal(a.Holes, b.Holes)),
-		a.Target != b.Target, (a.Flags^b.Flags)&tree.Missing != 0:
+	case !sameContent(a, b):
 		return "content"
-	case a.Ctime == b.Ctime && a.Inode == b.Inode && a.Ctime != tree.Time{}: // each change of the attributes sets it
-		return ""
-	}
-	x, y := *a, *b
-	for _, e := range []*tree.Entry{&x, &y} { // differences that do not matter to people
-		e.Ctime, e.Inode, e.Device, e.Subtree, e.Size, e.Count = tree.Time{}, 0, 0, chunk.ID{}, 0, 0
-	}
-	if string(x.Append(nil)) != string(y.Append(nil)) {
+	case !sameMetadata(a, b):
 		return "metadata"
 	}
 	return ""
+}
+
+// sameContent compares the data of two files, or the targets of two symlinks. a and b have the same type.
+func sameContent(a, b *tree.Entry) bool {
+	if a.Target != b.Target || a.Flags&tree.Missing != b.Flags&tree.Missing {
+		return false
+	}
+	if a.Type != tree.File {
+		return true
+	}
+	return a.Size == b.Size && slices.Equal(a.Content, b.Content) && slices.Equal(a.Holes, b.Holes)
+}
+
+// sameMetadata compares the attributes that matter to people.
+func sameMetadata(a, b *tree.Entry) bool {
+	// Each change of the attributes sets Ctime.
+	if a.Ctime == b.Ctime && a.Inode == b.Inode && a.Ctime != (tree.Time{}) {
+		return true
+	}
+
+	encode := func(e tree.Entry) []byte {
+		e.Ctime = tree.Time{}
+		e.Inode = 0
+		e.Device = 0
+		e.Subtree = chunk.ID{}
+		e.Size = 0
+		e.Count = 0
+		return e.Append(nil)
+	}
+	return bytes.Equal(encode(*a), encode(*b))
 }

@@ -16,14 +16,14 @@ import (
 // File is an open file of a snapshot. The data that it returns is verified. It is safe for concurrent
 // use.
 type File struct {
-	r     *Browser
-	name  string
-	size  int64
-	spans []store.Span
+	browser *Browser
+	name    string
+	size    int64
+	spans   []store.Span
 
-	mu   sync.Mutex
-	at   int    // number of the span to which data belongs
-	data []byte // the last chunk that was read, because the next read often needs it again
+	mu       sync.Mutex
+	lastSpan int    // number of the span to which data belongs
+	lastData []byte // the last chunk that was read, because the next read often needs it again
 }
 
 func (r *Browser) open(ctx context.Context, s *Snapshot, name string, e *tree.Entry) (*File, error) {
@@ -31,13 +31,19 @@ func (r *Browser) open(ctx context.Context, s *Snapshot, name string, e *tree.En
 		return nil, fmt.Errorf("%q in snapshot %.8s is a %s, not a file", name, s.ID, typeNames[e.Type])
 	}
 	if e.Flags&tree.Missing != 0 {
-		return nil, fmt.Errorf("%q in snapshot %.8s could not be read when it was backed up: %w", name, s.ID, report.ErrNotExist)
+		return nil, neverRead(s, name)
 	}
-	spans, err := r.st.Spans(ctx, e)
+
+	spans, err := r.storage.Spans(ctx, e)
 	if err != nil {
 		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, s.ID, err)
 	}
-	return &File{r: r, name: name, size: e.Size, spans: spans, at: -1}, nil
+	return &File{browser: r, name: name, size: e.Size, spans: spans, lastSpan: -1}, nil
+}
+
+// neverRead returns the error for an entry with the flag [tree.Missing].
+func neverRead(s *Snapshot, name string) error {
+	return fmt.Errorf("%q in snapshot %.8s could not be read when it was backed up: %w", name, s.ID, report.ErrNotExist)
 }
 
 // Size is the length of the file.
@@ -56,8 +62,10 @@ func (f *File) ReadAt(ctx context.Context, p []byte, off int64) (n int, err erro
 		if i == len(f.spans) || off < 0 {
 			return n, io.EOF
 		}
+
 		s := f.spans[i]
-		part := p[n:min(int64(len(p)), int64(n)+s.Off+s.Len-off)]
+		restOfSpan := s.Off + s.Len - off
+		part := p[n:min(int64(len(p)), int64(n)+restOfSpan)]
 		if s.Hole {
 			clear(part)
 		} else {
@@ -77,32 +85,37 @@ func (f *File) ReadAt(ctx context.Context, p []byte, off int64) (n int, err erro
 func (f *File) chunk(ctx context.Context, i int) ([]byte, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.at == i {
-		return f.data, nil
+	if f.lastSpan == i {
+		return f.lastData, nil
 	}
-	if f.at == i-1 {
-		f.r.st.PrefetchSpans(ctx, f.spans, i)
+
+	inOrder := f.lastSpan == i-1
+	if inOrder {
+		f.browser.storage.PrefetchSpans(ctx, f.spans, i)
 	}
-	data, err := f.r.st.Chunk(ctx, f.spans[i].ID, i > 0 && f.at == i-1)
-	if err == nil {
-		f.at, f.data = i, data
+	data, err := f.browser.storage.Chunk(ctx, f.spans[i].ID, inOrder && i > 0)
+	if err != nil {
+		return nil, err
 	}
-	return data, err
+
+	f.lastSpan = i
+	f.lastData = data
+	return data, nil
 }
 
 // Child is an entry with its snapshot. It opens the entries below it without looking up their paths from the root.
 type Child struct {
 	Entry
-	r *Browser
-	s *Snapshot
-	e tree.Entry
+	browser  *Browser
+	snapshot *Snapshot
+	raw      tree.Entry
 }
 
 // Top returns the root directory of a snapshot.
 func (r *Browser) Top(s *Snapshot) *Child { return r.child(s, &s.Root) }
 
 func (r *Browser) child(s *Snapshot, e *tree.Entry) *Child {
-	return &Child{entryOf(e), r, s, *e}
+	return &Child{Entry: entryOf(e), browser: r, snapshot: s, raw: *e}
 }
 
 // Children lists a directory in the byte order of the names. If the backup could not read the
@@ -111,13 +124,14 @@ func (c *Child) Children(ctx context.Context) ([]*Child, error) {
 	if err := c.directory(); err != nil {
 		return nil, err
 	}
-	entries, err := c.r.st.Dir(ctx, c.e.Subtree)
+	entries, err := c.browser.storage.Dir(ctx, c.raw.Subtree)
 	if err != nil {
-		return nil, fmt.Errorf("%q in snapshot %.8s: %w", c.Name, c.s.ID, err)
+		return nil, fmt.Errorf("%q in snapshot %.8s: %w", c.Name, c.snapshot.ID, err)
 	}
+
 	all := make([]*Child, len(entries))
 	for i := range entries {
-		all[i] = c.r.child(c.s, &entries[i])
+		all[i] = c.browser.child(c.snapshot, &entries[i])
 	}
 	return all, nil
 }
@@ -127,27 +141,28 @@ func (c *Child) Child(ctx context.Context, name string) (*Child, error) {
 	if err := c.directory(); err != nil {
 		return nil, err
 	}
-	e, err := c.r.st.Child(ctx, c.e.Subtree, name)
+	e, err := c.browser.storage.Child(ctx, c.raw.Subtree, name)
 	if err != nil {
-		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, c.s.ID, err)
+		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, c.snapshot.ID, err)
 	}
-	return c.r.child(c.s, &e), nil
+	return c.browser.child(c.snapshot, &e), nil
 }
 
+// directory returns an error unless c is a directory that the backup could read.
 func (c *Child) directory() error {
 	switch {
-	case c.e.Type != tree.Dir:
-		return fmt.Errorf("%q in snapshot %.8s is a %s, not a directory: %w", c.Name, c.s.ID, c.Type, ErrNoPath)
-	case c.e.Flags&tree.Missing != 0:
-		return fmt.Errorf("%q in snapshot %.8s could not be read when it was backed up: %w", c.Name, c.s.ID, report.ErrNotExist)
+	case c.raw.Type != tree.Dir:
+		return fmt.Errorf("%q in snapshot %.8s is a %s, not a directory: %w", c.Name, c.snapshot.ID, c.Type, ErrNoPath)
+	case c.raw.Flags&tree.Missing != 0:
+		return neverRead(c.snapshot, c.Name)
 	}
 	return nil
 }
 
 // Stored returns the size of a file without its holes.
 func (c *Child) Stored() int64 {
-	n := c.e.Size
-	for _, h := range c.e.Holes {
+	n := c.raw.Size
+	for _, h := range c.raw.Holes {
 		n -= h.Len
 	}
 	return n
@@ -156,13 +171,13 @@ func (c *Child) Stored() int64 {
 // ContentID returns a text that is equal for files with the same chunks and holes. Equal files in two repositories have
 // different chunks. The text is empty if c is not a file, or if the backup could not read it.
 func (c *Child) ContentID() string {
-	if c.e.Type != tree.File || c.Missing {
+	if c.raw.Type != tree.File || c.Missing {
 		return ""
 	}
 
 	hash := sha256.New()
-	fmt.Fprintln(hash, c.e.Size, c.e.Holes)
-	for _, id := range c.e.Content {
+	fmt.Fprintln(hash, c.raw.Size, c.raw.Holes)
+	for _, id := range c.raw.Content {
 		hash.Write(id[:])
 	}
 	return fmt.Sprintf("%x", hash.Sum(nil)[:16])
@@ -170,5 +185,5 @@ func (c *Child) ContentID() string {
 
 // Open opens a file for reading.
 func (c *Child) Open(ctx context.Context) (*File, error) {
-	return c.r.open(ctx, c.s, c.Name, &c.e)
+	return c.browser.open(ctx, c.snapshot, c.Name, &c.raw)
 }

@@ -21,36 +21,48 @@ type ancestor struct {
 	Stolen time.Time `cbor:"3,keyasint"` // if not zero, neither do snapshots that the backend received later
 }
 
-// chooseHistory chooses the history of a run. If the history contains snapshots that this machine did not write, they come from
-// a clone or a thief, or this machine was restored from an old image. Then join begins a new history that continues the
-// old one.
+// chooseHistory chooses the history of a run. If the history contains snapshots that this machine did not write, they
+// come from a clone or a thief, or this machine was restored from an old image. Then chooseHistory begins a new history
+// that continues the old one.
 func (p *Publisher) chooseHistory(ctx context.Context) error {
+	c := p.catalog
 	var strangers []*Snapshot
-	p.catalog.view(func(m *machineState) {
-		strangers = slices.DeleteFunc(slices.Clone(p.All), func(s *Snapshot) bool {
-			return s.history != m.History || s.Unrecorded || s.Origin != "" || m.wrote(s)
+	c.view(func(m *machineState) {
+		strangers = filter(p.All, func(s *Snapshot) bool {
+			return s.history == m.History && !s.Unrecorded && s.Origin == "" && !m.wrote(s)
 		})
 	})
-	if len(strangers) > 0 { // another process of this machine may have forgotten them just now
-		if err := p.catalog.awaitChanges(ctx); err != nil {
+
+	// Another process of this machine may have forgotten these snapshots just now.
+	if len(strangers) > 0 {
+		if err := c.awaitChanges(ctx); err != nil {
 			return err
 		}
-		if err := p.catalog.NoteTombstones(ctx); err != nil {
+		if err := c.NoteTombstones(ctx); err != nil {
 			return err
 		}
 	}
-	_ = p.catalog.update(func(m *machineState) {
-		m.Replaced = slices.DeleteFunc(m.Replaced, func(n pack.Name) bool { return p.catalog.Store.Removed(n) })
-		if slices.ContainsFunc(strangers, func(s *Snapshot) bool { return s.history == m.History && !p.catalog.Store.Removed(s.Name) }) {
-			p.catalog.Log.Warn("another machine writes to the history of this one, so this one begins a new history")
+
+	_ = c.update(func(m *machineState) {
+		m.Replaced = slices.DeleteFunc(m.Replaced, c.Store.Removed)
+
+		shared := slices.ContainsFunc(strangers, func(s *Snapshot) bool {
+			return s.history == m.History && !c.Store.Removed(s.Name)
+		})
+		if shared {
+			c.Log.Warn("another machine writes to the history of this one, so this one begins a new history")
 			m.tick(calendar.Now())
-			m.Earlier, m.History = append(m.Earlier, ancestor{ID: m.History, Until: m.Last}), pack.Name{}
+			m.Earlier = append(m.Earlier, ancestor{ID: m.History, Until: m.Last})
+			m.History = pack.Name{}
 		}
-		p.history, p.earlier = m.id(), m.Earlier
+
+		p.history = m.id()
+		p.earlier = m.Earlier
 	})
 	return nil
 }
 
+// id returns the id of the present history. It begins a history if there is none.
 func (m *machineState) id() pack.Name {
 	if m.History == (pack.Name{}) {
 		m.History = pack.NewName(nil)
@@ -67,8 +79,10 @@ func (p *Publisher) Start(t time.Time) time.Time {
 				m.Last = s.Order()
 			}
 		}
+
+		// Read the clock under the lock, so that runs at the same time do not look like a wrong clock.
 		if t.IsZero() {
-			t = calendar.Now() // under the lock, so that runs at the same time do not look like a wrong clock
+			t = calendar.Now()
 		}
 		m.tick(t)
 		p.later = m.Ahead
@@ -79,7 +93,9 @@ func (p *Publisher) Start(t time.Time) time.Time {
 
 // tick advances Last to now + Ahead. If the clock was set back, it increases Ahead first.
 func (m *machineState) tick(now time.Time) {
-	const most = 200 * 365 * 24 * time.Hour // a Duration must not overflow
+	// This limit keeps a Duration from overflowing.
+	const most = 200 * 365 * 24 * time.Hour
+
 	now = now.Round(0).UTC()
 	m.Ahead = max(m.Ahead, min(m.Last.Sub(now), most)+1)
 	m.Last = now.Add(m.Ahead)
@@ -87,15 +103,21 @@ func (m *machineState) tick(now time.Time) {
 
 // Own returns the snapshots of this machine: those in its history, and those that it has taken over.
 func (x *Memory) Own(all []*Snapshot) (own []*Snapshot) {
-	x.view(func(m *machineState) {
-		own = slices.DeleteFunc(slices.Clone(all), func(s *Snapshot) bool { return !m.owns(s) })
-	})
+	x.view(func(m *machineState) { own = filter(all, m.owns) })
 	return own
 }
 
-// owns reports whether s belongs to this machine. A snapshot that it has stored again after a theft does.
+// filter returns a new slice with the snapshots for which keep is true.
+func filter(all []*Snapshot, keep func(*Snapshot) bool) []*Snapshot {
+	return slices.DeleteFunc(slices.Clone(all), func(s *Snapshot) bool { return !keep(s) })
+}
+
+// owns reports whether s belongs to this machine. This includes a snapshot that it has stored again after a theft.
 func (m *machineState) owns(s *Snapshot) bool {
-	return s.belongsTo(m.History, m.Earlier, false) || s.belongsTo(m.History, m.Earlier, true) && slices.Contains(m.Wrote, s.version())
+	if s.belongsTo(m.History, m.Earlier, false) {
+		return true
+	}
+	return s.belongsTo(m.History, m.Earlier, true) && slices.Contains(m.Wrote, s.version())
 }
 
 // wrote reports whether this machine wrote s into its present history.
@@ -105,7 +127,12 @@ func (m *machineState) wrote(s *Snapshot) bool {
 
 // guards reports whether only this machine may delete s: it wrote s, or took it over from a stolen machine.
 func (m *machineState) guards(s *Snapshot) bool {
-	return m.wrote(s) || m.owns(s) && slices.ContainsFunc(m.Earlier, func(p ancestor) bool { return p.ID == s.history && !p.Stolen.IsZero() })
+	if m.wrote(s) {
+		return true
+	}
+
+	stolen := func(a ancestor) bool { return a.ID == s.history && !a.Stolen.IsZero() }
+	return m.owns(s) && slices.ContainsFunc(m.Earlier, stolen)
 }
 
 // Continues reports whether old also belongs to the machine that wrote s.
@@ -115,7 +142,9 @@ func (s *Snapshot) Continues(old *Snapshot) bool { return old.belongsTo(s.histor
 // replaced the same machine. This stays so after their common snapshots are deleted.
 func (s *Snapshot) Related(other *Snapshot) bool {
 	theirs := other.histories()
-	return slices.ContainsFunc(s.histories(), func(id pack.Name) bool { return id != pack.Name{} && slices.Contains(theirs, id) })
+	return slices.ContainsFunc(s.histories(), func(id pack.Name) bool {
+		return id != (pack.Name{}) && slices.Contains(theirs, id)
+	})
 }
 
 // histories returns the history of s, and the earlier ones that it continues.
@@ -140,27 +169,41 @@ func (s *Snapshot) KnowsStolen(old *Snapshot) bool {
 	})
 }
 
-// belongsTo reports whether s belongs to history, or to its part of an earlier one. If s is trusted, a theft does not matter.
+// belongsTo reports whether s belongs to history, or to the part of an earlier history that it continues. If s is
+// trusted, a theft does not matter.
 func (s *Snapshot) belongsTo(history pack.Name, earlier []ancestor, trusted bool) bool {
-	return s.history != pack.Name{} && s.history == history || slices.ContainsFunc(earlier, func(p ancestor) bool {
-		return s.history == p.ID && !s.Order().After(p.Until) && (trusted || s.storedBy(p.Stolen))
+	if s.history != (pack.Name{}) && s.history == history {
+		return true
+	}
+
+	return slices.ContainsFunc(earlier, func(a ancestor) bool {
+		continued := s.history == a.ID && !s.Order().After(a.Until)
+		return continued && (trusted || s.storedBy(a.Stolen))
 	})
 }
 
 // storedBy reports whether the backend is known to have had s at time t. A zero t means any time.
 func (s *Snapshot) storedBy(t time.Time) bool {
-	return t.IsZero() || !s.stored.IsZero() && !s.stored.After(t)
+	if t.IsZero() {
+		return true
+	}
+	return !s.stored.IsZero() && !s.stored.After(t)
 }
 
 // Continue begins a new history for this machine. It takes over the snapshots of the machine that wrote last, at all
 // targets. If stolen is not zero, it leaves out those that a backend received later. dir is [Memory.Dir].
 func Continue(dir string, last *Snapshot, stolen time.Time) error {
-	until := last.Order().Add(max(time.Since(last.Time), 0)).UTC() // either clock may be wrong
+	// The clock of either machine may be wrong.
+	elapsed := max(time.Since(last.Time), 0)
+	until := last.Order().Add(elapsed).UTC()
+
 	earlier := append(slices.Clone(last.earlier), ancestor{ID: last.history, Until: until})
 	for i := range earlier {
 		if earlier[i].Stolen.IsZero() {
 			earlier[i].Stolen = stolen.UTC()
 		}
 	}
-	return (&Memory{Dir: dir, Log: zap.NewNop()}).update(func(m *machineState) { *m = machineState{Earlier: earlier, Last: until} })
+
+	memory := &Memory{Dir: dir, Log: zap.NewNop()}
+	return memory.update(func(m *machineState) { *m = machineState{Earlier: earlier, Last: until} })
 }

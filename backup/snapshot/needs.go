@@ -43,13 +43,16 @@ func (s *Snapshot) HalfRead() *tree.Entry {
 	return &tree.Entry{Flags: tree.Indirect, Content: s.Beside}
 }
 
+// node visits a node of a directory, and everything below it.
 func (u *Needs) node(ctx context.Context, id chunk.ID) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if fresh, err := u.Dir(id); !fresh || err != nil {
+	fresh, err := u.Dir(id)
+	if err != nil || !fresh {
 		return err
 	}
+
 	node, err := u.Read(ctx, id)
 	if errors.Is(err, ErrSkip) {
 		return nil
@@ -63,22 +66,27 @@ func (u *Needs) node(ctx context.Context, id chunk.ID) error {
 	} else if err != nil {
 		return err
 	}
-	for _, l := range leaves {
-		if err := u.node(ctx, l.ID); err != nil {
+
+	for _, leaf := range leaves {
+		if err := u.node(ctx, leaf.ID); err != nil {
 			return err
 		}
 	}
 	for i := range entries {
-		e := &entries[i]
-		switch {
-		case e.Type == tree.Dir && e.Flags&tree.Missing == 0:
-			err = u.node(ctx, e.Subtree)
-		case e.Type == tree.File:
-			err = u.file(ctx, e)
+		if err := u.entry(ctx, &entries[i]); err != nil {
+			return fmt.Errorf("%q: %w", entries[i].Name, err)
 		}
-		if err != nil {
-			return fmt.Errorf("%q: %w", e.Name, err)
-		}
+	}
+	return nil
+}
+
+// entry visits the chunks of a directory or a file. Other entries have no chunks.
+func (u *Needs) entry(ctx context.Context, e *tree.Entry) error {
+	switch {
+	case e.Type == tree.Dir && e.Flags&tree.Missing == 0:
+		return u.node(ctx, e.Subtree)
+	case e.Type == tree.File:
+		return u.file(ctx, e)
 	}
 	return nil
 }
@@ -104,6 +112,7 @@ func (u *Needs) file(ctx context.Context, e *tree.Entry) error {
 	return nil
 }
 
+// content visits the chunks of a file, and the lists that contain their ids.
 func (u *Needs) content(ctx context.Context, e *tree.Entry) error {
 	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) {
 		u.Data(id)
@@ -112,6 +121,7 @@ func (u *Needs) content(ctx context.Context, e *tree.Entry) error {
 	if errors.Is(err, ErrSkip) {
 		return nil
 	}
+
 	for _, id := range ids {
 		u.Data(id)
 	}
@@ -123,23 +133,28 @@ type ChunkSet map[chunk.ID]bool
 
 // Lacking returns the chunks that snapshots need and that no valid pack contains. [Needs] explains read and
 // undecodable.
-func (c *Catalog) Lacking(ctx context.Context, read func(context.Context, chunk.ID) ([]byte, error), all ...*Snapshot) (
-	missing ChunkSet, undecodable []chunk.ID, err error) {
-	missing, seen := make(ChunkSet), make(map[chunk.ID]bool)
-	note := func(id chunk.ID, node bool) {
+func (c *Catalog) Lacking(
+	ctx context.Context, read func(context.Context, chunk.ID) ([]byte, error), all ...*Snapshot,
+) (missing ChunkSet, undecodable []chunk.ID, err error) {
+	missing = make(ChunkSet)
+	note := func(id chunk.ID, isNode bool) {
 		if !c.Store.Has(id, nil) {
-			missing[id] = missing[id] || node
+			missing[id] = missing[id] || isNode
 		}
 	}
-	u := &Needs{Read: read, Data: func(id chunk.ID) { note(id, false) }}
-	u.Dir = func(id chunk.ID) (bool, error) {
-		fresh := !seen[id]
-		seen[id] = true
+
+	walked := make(map[chunk.ID]bool)
+	needs := &Needs{Read: read}
+	needs.Data = func(id chunk.ID) { note(id, false) }
+	needs.Dir = func(id chunk.ID) (bool, error) {
+		fresh := !walked[id]
+		walked[id] = true
 		note(id, true)
 		return fresh, nil
 	}
-	err = u.Walk(ctx, all...)
-	return missing, u.Undecodable, err
+
+	err = needs.Walk(ctx, all...)
+	return missing, needs.Undecodable, err
 }
 
 // Roots returns the top directories of snapshots, for [store.Store.Prefetch]. A small backup stores all its changed

@@ -19,8 +19,8 @@ import (
 )
 
 var (
-	// ErrUnconfirmed means that a snapshot was stored, but a tombstone cannot be read. That tombstone may name data of the
-	// snapshot, which would then be deleted. Another backup would have the same problem.
+	// ErrUnconfirmed means that a snapshot was stored, but a tombstone cannot be read. That tombstone may name data of
+	// the snapshot, which would then be deleted. Another backup would have the same problem.
 	ErrUnconfirmed = errors.New("the backup is stored, but not confirmed")
 
 	// ErrOvertaken means that a prune deleted data of the snapshot, and that only the source may still have this data.
@@ -37,9 +37,11 @@ type Publisher struct {
 	LostPacks int         // number of packs of the index that were found missing or torn at the beginning
 
 	catalog *Catalog
-	// completeLosses and drafts are [store.Store.Losses] when all chunks of this run's complete snapshots, and of its
-	// checkpoints, were last known to be stored; -1: unknown.
-	completeLosses, checkpointLosses int
+
+	// These are the values of [store.Store.Losses] when all chunks of this run's complete snapshots, and of its
+	// checkpoints, were last known to be stored. While the value stays the same, confirm need not walk a snapshot.
+	completeLosses   int
+	checkpointLosses int
 
 	history    pack.Name
 	earlier    []ancestor
@@ -48,19 +50,24 @@ type Publisher struct {
 	later      time.Duration // for the next snapshot; see [Snapshot.Order]
 }
 
-// Begin reads the tombstones, the snapshots and the index, and mends torn objects. It also calls
+// unknownLosses differs from every value of [store.Store.Losses].
+const unknownLosses = -1
+
+// Begin reads the tombstones, the snapshots and the index, and repairs torn objects. It also calls
 // [store.Store.ComparePacks].
 func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
-	p := &Publisher{catalog: c, checkpointLosses: -1} // a checkpoint may contain directories that the run has not read
+	// A checkpoint may contain directories that the run has not read.
+	p := &Publisher{catalog: c, checkpointLosses: unknownLosses}
 	l, err := p.readAll(ctx)
 	if err != nil {
 		return nil, err
 	}
-	mended, err := c.Store.RepairForBackup(ctx)
+
+	repaired, err := c.Store.RepairForBackup(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if mended {
+	if repaired {
 		l, err = p.readAll(ctx)
 		if err != nil {
 			return nil, err
@@ -72,7 +79,9 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	if p.ListErr != nil {
 		c.Log.Warn("some snapshots cannot be read", zap.Error(p.ListErr))
 	}
-	p.completeLosses, p.All = c.Store.Losses(), l.Counted
+
+	p.completeLosses = c.Store.Losses()
+	p.All = l.Counted
 	return p, p.chooseHistory(ctx)
 }
 
@@ -105,15 +114,20 @@ func (p *Publisher) Stamp(s *Snapshot) {
 // They are needed until s is confirmed, so only the next snapshot lists them for a prune.
 func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 	p.Stamp(s)
-	p.later++ // so that the next snapshot of this run is newer
+
+	// The next snapshot of this run must be newer.
+	p.later++
+
 	p.catalog.view(func(m *machineState) { s.Replaces = slices.Clone(m.Replaced) })
 	if err := p.Publish(ctx, s); err != nil {
 		return err
 	}
+
 	_ = p.catalog.update(func(m *machineState) {
-		for _, c := range p.All {
-			if c != s && c.Incomplete && c.Of(s.Source, s.Path) && slices.Contains(m.Wrote, c.version()) && !slices.Contains(m.Replaced, c.Name) {
-				m.Replaced = append(m.Replaced, c.Name)
+		for _, other := range p.All {
+			isCheckpoint := other != s && other.Incomplete && other.Of(s.Source, s.Path)
+			if isCheckpoint && slices.Contains(m.Wrote, other.version()) && !slices.Contains(m.Replaced, other.Name) {
+				m.Replaced = append(m.Replaced, other.Name)
 			}
 		}
 	})
@@ -131,29 +145,31 @@ func (p *Publisher) Saved(ctx context.Context, s *Snapshot) bool {
 // contains the proof.
 func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
 	if s.history == (pack.Name{}) {
-		s.history, s.earlier, s.Unrecorded = p.history, p.earlier, p.unrecorded
-		s.History = s.history.String()
+		s.history = p.history
+		s.History = p.history.String()
+		s.earlier = p.earlier
+		s.Unrecorded = p.unrecorded
 	}
+
 	for range Attempts {
 		if err := p.Write(ctx, s); err != nil {
 			return err
 		}
+
 		whole, missing, err := p.confirm(ctx, s)
 		if errors.Is(err, ErrBadTombstone) {
 			return fmt.Errorf("%w: %w", ErrUnconfirmed, err)
 		}
-		if err != nil && !errors.Is(err, ErrOvertaken) {
+		if err != nil {
 			return err
 		}
-		if err == nil && whole {
+		if whole {
 			p.catalog.noteListing([]*Snapshot{s}, nil, p.catalog.Store.Removed)
 			p.All = append(p.All, s)
 			return nil
 		}
-		if err == nil {
-			err = p.catalog.storeAgain(ctx, missing)
-		}
-		if err != nil {
+
+		if err := p.catalog.storeAgain(ctx, missing); err != nil {
 			return err
 		}
 	}
@@ -173,25 +189,31 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 	if _, err := decodeSnapshot(s.Name, payload); err != nil {
 		return fmt.Errorf("writing a snapshot that a reader would refuse: %v", err)
 	}
-	n, sealed := c.Store.SealDoc(store.SnapshotDir, payload)
-	s.Name, s.ID = n, n.String()
+
+	name, sealed := c.Store.SealDoc(store.SnapshotDir, payload)
+	s.Name = name
+	s.ID = name.String()
 	if s.Generation == 0 {
-		s.First = n
+		s.First = name
 	}
-	_ = c.update(func(m *machineState) { // first, because even a failed request may store the snapshot
-		if v := s.version(); !p.foreign && !slices.Contains(m.Wrote, v) {
+
+	// Record the snapshot first, because even a failed request may store it.
+	_ = c.update(func(m *machineState) {
+		v := s.version()
+		if !p.foreign && !slices.Contains(m.Wrote, v) {
 			m.Wrote = append(m.Wrote, v)
 		}
 	})
+
 	if err := c.Store.PutSealed(ctx, store.SnapshotDir+s.ID, sealed); err != nil {
 		return err
 	}
-	c.Store.Keep("snapshots", n, sealed)
+	c.Store.Keep("snapshots", name, sealed)
 	return nil
 }
 
-// confirm reports whether the snapshot exists, no tombstone names it, and valid packs contain all its chunks. Otherwise, it
-// also returns the missing chunks, if there are any.
+// confirm reports whether the snapshot exists, no tombstone names it, and valid packs contain all its chunks.
+// Otherwise, it also returns the missing chunks, if there are any.
 func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (whole bool, missing ChunkSet, err error) {
 	c := p.catalog
 	if _, err := c.ReadTombstones(ctx); err != nil {
@@ -203,34 +225,44 @@ func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (whole bool, missi
 	if err := c.Store.Confirm(ctx); err != nil {
 		return false, nil, err
 	}
+
 	_, err = c.Store.Backend().Head(ctx, store.SnapshotDir+s.ID)
 	gone := errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged)
 	if err != nil && !gone {
 		return false, nil, fmt.Errorf("confirming the snapshot: %w", err)
 	}
-	known := &p.completeLosses
-	if s.Incomplete {
-		known = &p.checkpointLosses
+
+	missing, err = p.missingChunks(ctx, s)
+	if err != nil {
+		return false, nil, err
 	}
-	if losses := c.Store.Losses(); losses != *known {
-		if missing, err = c.missing(ctx, s); err != nil {
-			return false, nil, err
-		}
-		if len(missing) == 0 {
-			*known = losses
-		}
-	}
-	return len(missing) == 0 && !gone && !c.Store.Removed(s.Name), missing, nil
+	whole = len(missing) == 0 && !gone && !c.Store.Removed(s.Name)
+	return whole, missing, nil
 }
 
-// missing returns the chunks that s needs and that no valid pack contains.
-func (c *Catalog) missing(ctx context.Context, s *Snapshot) (ChunkSet, error) {
+// missingChunks returns the chunks that s needs and that no valid pack contains. It walks s only if a pack may have
+// been removed or lost since the chunks of this run were last known to be stored.
+func (p *Publisher) missingChunks(ctx context.Context, s *Snapshot) (ChunkSet, error) {
+	c := p.catalog
+	checked := &p.completeLosses
+	if s.Incomplete {
+		checked = &p.checkpointLosses
+	}
+	losses := c.Store.Losses()
+	if losses == *checked {
+		return nil, nil
+	}
+
 	missing, _, err := c.Lacking(ctx, c.Store.NodeData, s)
 	if report.IsLost(err) {
 		return nil, fmt.Errorf("%w: %w", ErrOvertaken, err)
 	}
-	if err != nil || len(missing) == 0 {
+	if err != nil {
 		return nil, err
+	}
+
+	if len(missing) == 0 {
+		*checked = losses
 	}
 	return missing, nil
 }
@@ -251,38 +283,50 @@ func (c *Catalog) storeAgain(ctx context.Context, missing ChunkSet) error {
 // inStoredOrder sorts chunks by the places where they are or were stored. Many small chunks share a segment, so another
 // order would fetch each segment many times.
 func (c *Catalog) inStoredOrder(chunks ChunkSet) []chunk.ID {
-	places := make(map[chunk.ID]store.Location, len(chunks))
+	// Unknown chunks have the zero location, so they come first.
+	locations := make(map[chunk.ID]store.Location, len(chunks))
 	for id := range chunks {
-		places[id], _ = c.Store.Lookup(id) // unknown chunks come first
+		locations[id], _ = c.Store.Lookup(id)
 	}
+
 	return slices.SortedFunc(maps.Keys(chunks), func(a, b chunk.ID) int {
-		x, y := places[a], places[b]
+		x, y := locations[a], locations[b]
 		return cmp.Or(cmp.Compare(x.Pack, y.Pack), cmp.Compare(x.Segment, y.Segment), cmp.Compare(x.Off, y.Off))
 	})
 }
 
+// Fetcher returns the content of a chunk, like [store.Store.Chunk].
+type Fetcher func(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error)
+
 // Recover gets chunks from fetch and stores them again. It returns the chunks that fetch could not find.
-func (c *Catalog) Recover(ctx context.Context, missing ChunkSet, fetch func(context.Context, chunk.ID, bool) ([]byte, error)) (lost []chunk.ID, err error) {
+func (c *Catalog) Recover(ctx context.Context, missing ChunkSet, fetch Fetcher) (lost []chunk.ID, err error) {
 	w := c.Store.NewWriter(ctx)
 	for _, id := range c.inStoredOrder(missing) {
-		node := missing[id]
 		data, err := fetch(ctx, id, false)
-		switch {
-		case report.IsLost(err):
+		if report.IsLost(err) {
 			lost = append(lost, id)
 			continue
-		case err != nil:
-		case node:
-			err = w.Tree(id, data)
-		default:
-			j := store.NewJob(chunk.Flat(data))
-			j.Add(data, nil, nil)
-			err = w.Submit(j)
 		}
 		if err != nil {
 			w.Fail(err)
 			break
 		}
+
+		if err := writeChunk(w, id, data, missing[id]); err != nil {
+			w.Fail(err)
+			break
+		}
 	}
 	return lost, w.Finish()
+}
+
+// writeChunk passes a node of a directory, or a chunk of a file, to w.
+func writeChunk(w *store.Writer, id chunk.ID, data []byte, isNode bool) error {
+	if isNode {
+		return w.Tree(id, data)
+	}
+
+	job := store.NewJob(chunk.Flat(data))
+	job.Add(data, nil, nil)
+	return w.Submit(job)
 }

@@ -18,24 +18,31 @@ import (
 // Search compares each snapshot with the previous one. It calls fn for each file or directory that was added, removed
 // or changed, if match accepts the name. The snapshots must be of one source, oldest first. Each directory is read
 // once, however many snapshots contain it.
-func (r *Browser) Search(ctx context.Context, snapshots []*Snapshot, match func(name string) bool, fn func(*Snapshot, Change)) error {
+func (r *Browser) Search(
+	ctx context.Context, snapshots []*Snapshot, match func(name string) bool, fn func(*Snapshot, Change),
+) error {
 	if len(snapshots) == 0 {
 		return nil
 	}
-	x := searcher{r: r, match: match, spare: make(chan struct{}, r.st.Workers()), dirs: make(map[chunk.ID]*foundDir)}
-	newest := snapshots[len(snapshots)-1] // first, because the others share most directories with it
+	x := searcher{browser: r, match: match, spare: make(chan struct{}, r.storage.Workers()), dirs: make(map[chunk.ID]*foundDir)}
+
+	// The newest snapshot comes first, because the others share most directories with it.
+	newest := snapshots[len(snapshots)-1]
 	if _, err := x.dir(ctx, newest.Root.Subtree); err != nil {
 		return fmt.Errorf("searching snapshot %.8s: %w", newest.ID, err)
 	}
+
+	// The roots get names for the text of an error.
 	roots := make([]tree.Entry, len(snapshots))
 	for i, s := range snapshots {
 		roots[i] = s.Root
-		roots[i].Name = "snapshot " + s.ID // for errors
+		roots[i].Name = "snapshot " + s.ID
 	}
 	found, err := x.subdirs(ctx, roots)
 	if err != nil {
 		return fmt.Errorf("searching %w", err)
 	}
+
 	var before *foundDir
 	for i, s := range snapshots {
 		x.compare(before, found[i], "/", func(c Change) { fn(s, c) })
@@ -44,10 +51,11 @@ func (r *Browser) Search(ctx context.Context, snapshots []*Snapshot, match func(
 	return nil
 }
 
+// searcher is the state of one call of [Browser.Search].
 type searcher struct {
-	r     *Browser
-	match func(string) bool
-	spare chan struct{} // contains a value for each additional goroutine
+	browser *Browser
+	match   func(string) bool
+	spare   chan struct{} // contains a value for each additional goroutine
 
 	mu   sync.Mutex
 	dirs map[chunk.ID]*foundDir
@@ -60,6 +68,7 @@ type foundDir struct {
 	below   map[string]*foundDir
 }
 
+// dir searches a directory and everything below it, unless the search has already done so.
 func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 	x.mu.Lock()
 	d, known := x.dirs[id]
@@ -70,7 +79,8 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	entries, err := x.r.st.Select(ctx, id, func(e *tree.Entry) bool { return e.Type == tree.Dir || x.match(e.Name) })
+
+	entries, err := x.browser.storage.Select(ctx, id, func(e *tree.Entry) bool { return e.Type == tree.Dir || x.match(e.Name) })
 	if err != nil {
 		return nil, err
 	}
@@ -78,6 +88,7 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var found foundDir
 	for i, e := range entries {
 		if below[i] != nil {
@@ -90,9 +101,11 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 			found.entries = append(found.entries, e)
 		}
 	}
+
+	// Equal directories are stored once, so that compare can skip them.
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if d, known := x.dirs[id]; known { // equal directories are stored once, so that compare can skip them
+	if d, known := x.dirs[id]; known {
 		return d, nil
 	}
 	if found.entries != nil {
@@ -104,7 +117,7 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 
 // subdirs searches the directories among entries, several at a time.
 func (x *searcher) subdirs(ctx context.Context, entries []tree.Entry) ([]*foundDir, error) {
-	x.r.st.Prefetch(ctx, x.unread(store.Subtrees(entries)))
+	x.browser.storage.Prefetch(ctx, x.unread(store.Subtrees(entries)))
 	found := make([]*foundDir, len(entries))
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range entries {
@@ -112,11 +125,14 @@ func (x *searcher) subdirs(ctx context.Context, entries []tree.Entry) ([]*foundD
 			continue
 		}
 		search := func() (err error) {
-			if found[i], err = x.dir(ctx, entries[i].Subtree); err != nil {
-				err = fmt.Errorf("%q: %w", entries[i].Name, err)
+			found[i], err = x.dir(ctx, entries[i].Subtree)
+			if err != nil {
+				return fmt.Errorf("%q: %w", entries[i].Name, err)
 			}
-			return err
+			return nil
 		}
+
+		// Without a spare goroutine, this goroutine searches. Waiting for one could deadlock the recursion.
 		select {
 		case x.spare <- struct{}{}:
 			g.Go(func() error {
@@ -147,10 +163,13 @@ func (x *searcher) compare(before, after *foundDir, path string, fn func(Change)
 	if before == after {
 		return
 	}
-	before, after = cmp.Or(before, new(foundDir)), cmp.Or(after, new(foundDir))
+	before = cmp.Or(before, new(foundDir))
+	after = cmp.Or(after, new(foundDir))
+
 	for a, b := range tree.Pairs(before.entries, after.entries) {
 		name := cmp.Or(a, b).Name
-		if kind := changed(a, b); kind != "" && kind != "metadata" && x.match(name) {
+		kind := changed(a, b)
+		if kind != "" && kind != "metadata" && x.match(name) {
 			fn(changeOf(tree.Join(path, name), kind, a, b))
 		}
 		x.compare(before.below[name], after.below[name], tree.Join(path, name), fn)

@@ -19,6 +19,9 @@ import (
 // Waiting is how long a removed pack stays before a prune deletes it. Younger packs are not removed.
 const Waiting = 24 * time.Hour
 
+// ErrBadTombstone means that a tombstone cannot be read, so it is unknown which packs are valid.
+var ErrBadTombstone = errors.New("a tombstone cannot be opened")
+
 // Tombstone names packs and snapshots that count as deleted, even if the backend still has them. A tombstone is never
 // revoked.
 type Tombstone struct {
@@ -52,62 +55,83 @@ func DecodeTombstone(name pack.Name, b []byte) (*Tombstone, error) {
 	return x, d.End()
 }
 
-// WriteTombstone writes a tombstone of packs and snapshots. replaces are older tombstones, which this one contains.
+// WriteTombstone stores a tombstone that names packs and snapshots. It sorts names. replaces are older tombstones,
+// whose names the new tombstone contains.
 func (c *Catalog) WriteTombstone(ctx context.Context, names, replaces []pack.Name) error {
 	slices.SortFunc(names, pack.Name.Compare)
-	x := Tombstone{Names: slices.Compact(names), Replaces: replaces}
-	n, sealed, err := c.Store.PutDoc(ctx, store.TombstoneDir, x.Encode())
+	tombstone := Tombstone{Names: slices.Compact(names), Replaces: replaces}
+	name, sealed, err := c.Store.PutDoc(ctx, store.TombstoneDir, tombstone.Encode())
 	if err != nil {
 		return err
 	}
-	c.Store.Keep("tombstones", n, sealed)
-	c.Store.MarkRemoved(x.Names)
+
+	c.Store.Keep("tombstones", name, sealed)
+	c.Store.MarkRemoved(tombstone.Names)
 	return nil
 }
 
-// ReadTombstones reads all tombstones. Afterwards, the store knows which packs are valid. If some tombstones do not open, the
-// error names one of them, and the readable tombstones are still returned.
-func (c *Catalog) ReadTombstones(ctx context.Context) (all []*Tombstone, err error) {
+// ReadTombstones reads all tombstones. Afterwards, the store knows which packs are valid. If some tombstones do not
+// open, the error is ErrBadTombstone and names one of them. The readable tombstones are still returned.
+func (c *Catalog) ReadTombstones(ctx context.Context) ([]*Tombstone, error) {
 	listed := make(map[pack.Name]upstream.Info)
-	if err := c.Store.List(ctx, store.TombstoneDir, func(n pack.Name, i upstream.Info) { listed[n] = i }); err != nil {
+	err := c.Store.List(ctx, store.TombstoneDir, func(name pack.Name, info upstream.Info) { listed[name] = info })
+	if err != nil {
 		return nil, err
 	}
+
 	c.tombstones.Lock()
 	defer c.tombstones.Unlock()
+
+	var all []*Tombstone
+	var unreadable error
 	known := make(map[pack.Name]*Tombstone, len(listed))
-	for n, i := range listed {
-		x := c.tombstones.read[n]
-		if x == nil {
-			b, rerr := c.Store.CachedDoc(ctx, store.TombstoneDir, n)
-			if errors.Is(rerr, report.ErrNotExist) { // a prune replaced it by another one
+	for name, info := range listed {
+		tombstone := c.tombstones.read[name]
+		if tombstone == nil {
+			tombstone, err = c.loadTombstone(ctx, name)
+			if errors.Is(err, report.ErrNotExist) {
+				// A prune has replaced it by another tombstone.
 				continue
 			}
-			if rerr == nil {
-				x, rerr = DecodeTombstone(n, b)
-			}
-			if rerr != nil {
-				err = fmt.Errorf("%w: %w", ErrBadTombstone, rerr)
+			if err != nil {
+				unreadable = fmt.Errorf("%w: %w", ErrBadTombstone, err)
 				continue
 			}
-			c.Store.MarkRemoved(x.Names)
 		}
-		x.Written = c.writeTime(n, i)
-		known[n] = x
-		all = append(all, x)
+		tombstone.Written = c.writeTime(name, info)
+		known[name] = tombstone
+		all = append(all, tombstone)
 	}
+
 	c.tombstones.read = known
 	for _, kind := range []string{"tombstones", "waited"} {
 		c.Store.KeepOnly(kind, slices.Collect(maps.Keys(listed)))
 	}
-	return all, err
+	return all, unreadable
+}
+
+// loadTombstone reads one tombstone, from the cache if possible, and marks its names as removed.
+func (c *Catalog) loadTombstone(ctx context.Context, name pack.Name) (*Tombstone, error) {
+	payload, err := c.Store.CachedDoc(ctx, store.TombstoneDir, name)
+	if err != nil {
+		return nil, err
+	}
+	tombstone, err := DecodeTombstone(name, payload)
+	if err != nil {
+		return nil, err
+	}
+
+	c.Store.MarkRemoved(tombstone.Names)
+	return tombstone, nil
 }
 
 // NoteTombstones is like ReadTombstones, for callers that can continue if a tombstone does not open.
 func (c *Catalog) NoteTombstones(ctx context.Context) error {
-	if _, err := c.ReadTombstones(ctx); !errors.Is(err, ErrBadTombstone) {
-		return err
+	_, err := c.ReadTombstones(ctx)
+	if errors.Is(err, ErrBadTombstone) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // writeTime returns when the waiting period of a tombstone begins. Usually, this is when the backend received it.
@@ -115,15 +139,15 @@ func (c *Catalog) NoteTombstones(ctx context.Context) error {
 // If the backend lists late, data is lost unless at least an hour passes, and ModTime comes from the clock of another
 // machine. So this machine waits twice for half the period, beginning when it first reads the tombstone. A clock that
 // jumps can shorten only one half.
-func (c *Catalog) writeTime(n pack.Name, i upstream.Info) time.Time {
+func (c *Catalog) writeTime(name pack.Name, info upstream.Info) time.Time {
 	if !c.Store.Backend().ListsLate() {
-		return i.ModTime
+		return info.ModTime
 	}
-	if _, waited := c.Store.Kept("waited", n); !waited && c.Store.KeptFor("tombstones", n) >= Waiting/2 {
-		c.Store.Keep("waited", n, nil)
-	}
-	return time.Now().Add(-Waiting/2 - c.Store.KeptFor("waited", n))
-}
 
-// ErrBadTombstone means that a tombstone cannot be read, so it is unknown which packs are valid.
-var ErrBadTombstone = errors.New("a tombstone cannot be opened")
+	// The age of a file in the cache measures each half.
+	_, inSecondHalf := c.Store.Kept("waited", name)
+	if !inSecondHalf && c.Store.KeptFor("tombstones", name) >= Waiting/2 {
+		c.Store.Keep("waited", name, nil)
+	}
+	return time.Now().Add(-Waiting/2 - c.Store.KeptFor("waited", name))
+}

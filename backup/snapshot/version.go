@@ -16,33 +16,49 @@ type version [16]byte
 
 func (s *Snapshot) version() version {
 	shared := *s
-	shared.Generation, shared.Tags, shared.Partial, shared.Beside = 1, nil, false, nil
-	b, _ := shared.encode() // it succeeds, because s was encoded or decoded before
-	sum := sha256.Sum256(b)
+	shared.Generation = 1
+	shared.Tags = nil
+	shared.Partial = false
+	shared.Beside = nil
+
+	// Encoding succeeds, because s was encoded or decoded before.
+	payload, _ := shared.encode()
+	sum := sha256.Sum256(payload)
 	return version(sum[:])
 }
 
-// newestVersions returns the newest version of each snapshot, oldest first. It adds the names of the other versions to its field
-// replaced. If two machines write a version at the same time, all machines choose the same one.
+// newestVersions returns the newest version of each snapshot, oldest first. It adds the names of the other versions to
+// its field replaced. If two machines write a version at the same time, all machines choose the same one.
 func newestVersions(all []*Snapshot) []*Snapshot {
-	newest := make(map[version]*Snapshot, len(all))
-	for _, s := range slices.SortedFunc(slices.Values(all), func(a, b *Snapshot) int {
+	newestFirst := slices.SortedFunc(slices.Values(all), func(a, b *Snapshot) int {
 		return cmp.Or(cmp.Compare(b.Generation, a.Generation), b.Name.Compare(a.Name))
-	}) {
+	})
+
+	byVersion := make(map[version]*Snapshot, len(all))
+	for _, s := range newestFirst {
 		v := s.version()
-		if n := newest[v]; n == nil {
-			newest[v], s.replaced = s, nil
-		} else if n.replaced = append(n.replaced, s.Name); s.storedBy(n.stored) {
-			n.stored = s.stored // a version from a thief must not make a backup look newer than the theft
+		newest := byVersion[v]
+		if newest == nil {
+			byVersion[v] = s
+			s.replaced = nil
+			continue
+		}
+		newest.replaced = append(newest.replaced, s.Name)
+
+		// A version from a thief must not make a backup look newer than the theft.
+		if s.storedBy(newest.stored) {
+			newest.stored = s.stored
 		}
 	}
-	return slices.SortedFunc(maps.Values(newest), OldestFirst)
+	return slices.SortedFunc(maps.Values(byVersion), OldestFirst)
 }
 
 // Rewrite publishes another version of a snapshot. This run has not read the source, so it must check
 // that all chunks are still there.
 func (p *Publisher) Rewrite(ctx context.Context, s *Snapshot) error {
-	p.completeLosses, p.checkpointLosses = -1, -1
+	p.completeLosses = unknownLosses
+	p.checkpointLosses = unknownLosses
+
 	err := p.Publish(ctx, s)
 	if errors.Is(err, ErrOvertaken) {
 		return fmt.Errorf("the data of snapshot %.8s is gone: %w", s.ID, err)
