@@ -74,12 +74,19 @@ type CheckReport struct {
 type checker struct {
 	*survey
 	*checkProgress
-	bad     sync.Map           // has the key [2]int{pack, segment} for each unreadable segment of the table
-	clean   map[chunk.ID]bool  // directories in which everything is readable
-	walked  map[walkedDir]bool // all other directories
-	lists   map[chunk.ID]bool  // true for the lists of ids whose chunks are all readable
-	touched map[[2]string]bool // object and path of each element of Touches
+
+	bad    sync.Map           // has a segmentKey for each unreadable segment of the table
+	clean  map[chunk.ID]bool  // directories in which everything is readable
+	walked map[walkedDir]bool // all other directories
+	lists  map[chunk.ID]bool  // true for the lists of ids whose chunks are all readable
+	blamed map[blamedPath]bool
 }
+
+// segmentKey contains the numbers of a pack of the table and of a segment in it.
+type segmentKey struct{ pack, segment int }
+
+// blamedPath identifies an element of [ObjectProblem.Touches].
+type blamedPath struct{ object, path string }
 
 type walkedDir struct {
 	id   chunk.ID
@@ -88,15 +95,26 @@ type walkedDir struct {
 
 // checkProgress is the progress of a check, over all its attempts.
 type checkProgress struct {
-	options                 CheckOptions
-	started                 time.Time
-	sound                   sync.Map // has the name of each pack that was read and is undamaged
-	bytes, done, all, wrong atomic.Int64
+	options CheckOptions
+	started time.Time
+	intact  sync.Map // has the name of each pack that was read and is undamaged
+
+	bytes        atomic.Int64
+	packsDone    atomic.Int64
+	packsTotal   atomic.Int64
+	packsDamaged atomic.Int64
 }
 
 func (x *checkProgress) progress() report.Progress {
-	return report.Progress{Phase: "check", Started: x.started, Files: x.done.Load(), AllFiles: x.all.Load(), Counted: true,
-		Uploaded: x.bytes.Load(), Failed: x.wrong.Load()}
+	return report.Progress{
+		Phase:    "check",
+		Started:  x.started,
+		Files:    x.packsDone.Load(),
+		AllFiles: x.packsTotal.Load(),
+		Counted:  true,
+		Uploaded: x.bytes.Load(),
+		Failed:   x.packsDamaged.Load(),
+	}
 }
 
 func (m *Maintainer) newChecker(x *checkProgress) *checker {
@@ -107,20 +125,25 @@ func (m *Maintainer) newChecker(x *checkProgress) *checker {
 		clean:         make(map[chunk.ID]bool),
 		walked:        make(map[walkedDir]bool),
 		lists:         make(map[chunk.ID]bool),
-		touched:       make(map[[2]string]bool),
+		blamed:        make(map[blamedPath]bool),
 	}
 }
 
 // Check verifies the repository as the options say. It reads the backend, not the cache. Damage is in
 // the report; an error means that Check could not continue.
 func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport, err error) {
-	x := &checkProgress{options: o, started: time.Now()}
-	defer report.Every(o.Progress, x.progress)()
+	const attempts = 5
+
+	progress := &checkProgress{options: o, started: time.Now()}
+	stopProgress := report.Every(o.Progress, progress.progress)
+	defer stopProgress()
 	defer m.storage.DropSegments()
 	ctx = upstream.LongTask(ctx)
-	before, _ := m.catalog.ReadTombstones(ctx) // run reads them again, and returns the error
-	for range 5 {
-		c := m.newChecker(x)
+
+	// checker.run reads the tombstones again, and returns the error.
+	before, _ := m.catalog.ReadTombstones(ctx)
+	for range attempts {
+		c := m.newChecker(progress)
 		rep, err = c.run(ctx)
 
 		// Damage in the cache says nothing about the target. The next attempt gets a new table.
@@ -133,16 +156,21 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 			break
 		}
 
-		after, rerr := m.catalog.ReadTombstones(ctx)
-		if rerr != nil && !errors.Is(rerr, snapshot.ErrBadTombstone) { // an unplugged disk is not damaged
-			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", rerr)
+		// An unplugged disk is not damaged, so its report has no problems.
+		after, readErr := m.catalog.ReadTombstones(ctx)
+		if readErr != nil && !errors.Is(readErr, snapshot.ErrBadTombstone) {
+			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", readErr)
 		}
+
 		// Try again if a prune has written a tombstone or deleted an index object meanwhile.
-		if !slices.ContainsFunc(after, func(x *snapshot.Tombstone) bool { return !slices.Contains(before, x) }) && !errors.Is(err, report.ErrNotExist) {
+		isNew := func(t *snapshot.Tombstone) bool { return !slices.Contains(before, t) }
+		pruned := slices.ContainsFunc(after, isNew) || errors.Is(err, report.ErrNotExist)
+		if !pruned {
 			break
 		}
 		before = after
 	}
+
 	m.problems.Add(float64(len(rep.Problems)))
 	if err != nil {
 		return rep, fmt.Errorf("checking: %w", err)
@@ -150,50 +178,66 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	return rep, nil
 }
 
+// run checks the repository once. The report is filled even after an error.
 func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 	defer func() {
-		rep.Bytes, rep.Problems = c.bytes.Load(), c.report(nil)
+		rep.Bytes = c.bytes.Load()
+		rep.Problems = c.report(nil)
 	}()
-	l, err := c.repo.catalog.Listing(ctx)
+
+	listing, err := c.repo.catalog.Listing(ctx)
 	if err != nil {
 		return rep, err
 	}
-	for _, o := range l.Missing {
-		rep.Rollbacks = append(rep.Rollbacks, fmt.Sprintf("snapshot %s of %s is missing", o.Name, time.Unix(o.Time, 0).Format(time.DateTime)))
+	for _, o := range listing.Missing {
+		when := time.Unix(o.Time, 0).Format(time.DateTime)
+		rep.Rollbacks = append(rep.Rollbacks, fmt.Sprintf("snapshot %s of %s is missing", o.Name, when))
 	}
-	documents := func(ctx context.Context) error {
-		return c.repo.badDocuments(ctx, func(dir string, n pack.Name, err error) error {
-			c.problem(dir+n.String(), err)
-			return nil
-		})
-	}
-	for _, step := range []func(context.Context) error{documents, c.build, c.readPacks} {
+
+	for _, step := range []func(context.Context) error{c.readDocuments, c.build, c.readPacks} {
 		if err := step(ctx); err != nil {
 			return rep, err
 		}
 	}
-	for _, x := range l.Damaged {
-		c.problem(store.SnapshotDir+x.Name.String(), x.Err)
+	for _, damaged := range listing.Damaged {
+		c.problem(store.SnapshotDir+damaged.Name.String(), damaged.Err)
 	}
-	rep.Snapshots, rep.Packs, rep.Chunks = len(l.Counted), len(c.packs), c.table.Len()
-	for n := range c.packs {
-		if _, known := c.table.Number(n); !known {
+
+	rep.Snapshots = len(listing.Counted)
+	rep.Packs = len(c.packs)
+	rep.Chunks = c.table.Len()
+	for name := range c.packs {
+		if _, known := c.table.Number(name); !known {
 			rep.Unused++
 		}
 	}
-	slices.SortFunc(l.Counted, func(a, b *snapshot.Snapshot) int { return snapshot.OldestFirst(b, a) })
-	for some := range slices.Chunk(l.Counted, store.Fetchers) {
-		c.prefetch(ctx, snapshot.Roots(some))
-		for _, s := range some {
+
+	c.walk(ctx, listing.Counted)
+	return rep, ctx.Err()
+}
+
+// readDocuments records a problem for each tombstone and snapshot that does not open.
+func (c *checker) readDocuments(ctx context.Context) error {
+	return c.repo.badDocuments(ctx, func(dir string, name pack.Name, err error) error {
+		c.problem(dir+name.String(), err)
+		return nil
+	})
+}
+
+// walk finds the paths that cannot be restored. It sorts the snapshots, and begins with the newest.
+func (c *checker) walk(ctx context.Context, all []*snapshot.Snapshot) {
+	slices.SortFunc(all, func(a, b *snapshot.Snapshot) int { return snapshot.OldestFirst(b, a) })
+	for batch := range slices.Chunk(all, store.Fetchers) {
+		c.prefetch(ctx, snapshot.Roots(batch))
+		for _, s := range batch {
 			c.dir(ctx, s, s.TopDir(), &s.Root)
 			c.file(ctx, s, s.TopDir(), s.HalfRead())
 		}
 	}
-	return rep, ctx.Err()
 }
 
-// badDocuments reads all tombstones and snapshots from the backend, not from the cache. It calls fn for those that do not
-// open.
+// badDocuments reads all tombstones and snapshots from the backend, not from the cache. It calls fn for those that
+// do not open.
 func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pack.Name, err error) error) error {
 	for _, dir := range []string{store.TombstoneDir, store.SnapshotDir} {
 		names, err := m.storage.ListNames(ctx, dir)
@@ -216,8 +260,9 @@ func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pac
 		}
 
 		for i, n := range names {
+			// If a document does not exist, a prune has deleted it meanwhile.
 			err := errs[i]
-			if err == nil || errors.Is(err, report.ErrNotExist) { // if it does not exist, a prune has deleted it meanwhile
+			if err == nil || errors.Is(err, report.ErrNotExist) {
 				continue
 			}
 			if err := errors.Join(ctx.Err(), fn(dir, n, err)); err != nil {
@@ -231,8 +276,8 @@ func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pac
 // chosen reports whether to read the data of pack n of the table.
 func (c *checker) chosen(n int) bool {
 	name := c.table.Name(n)
-	_, sound := c.sound.Load(name)
-	return c.table.State(n) == table.Valid && !sound && c.options.Part.selects(name)
+	_, intact := c.intact.Load(name)
+	return c.table.State(n) == table.Valid && !intact && c.options.Part.selects(name)
 }
 
 // readPacks fetches the chosen packs and verifies every chunk, if the options ask for it.
@@ -240,17 +285,19 @@ func (c *checker) readPacks(ctx context.Context) error {
 	if !c.options.ReadData {
 		return nil
 	}
-	c.all.Store(c.done.Load())
+
+	c.packsTotal.Store(c.packsDone.Load())
 	for n := range c.table.Packs() {
 		if c.chosen(n) {
-			c.all.Add(1)
+			c.packsTotal.Add(1)
 		}
 	}
+
 	var g errgroup.Group
 	g.SetLimit(max(2, c.repo.storage.Workers()))
-	err := c.eachManifest(ctx, func(n int, rec *pack.Manifest) error {
+	err := c.eachManifest(ctx, func(n int, manifest *pack.Manifest) error {
 		if c.chosen(n) {
-			g.Go(func() error { return c.readPack(ctx, n, rec) })
+			g.Go(func() error { return c.readPack(ctx, n, manifest) })
 		}
 		return ctx.Err()
 	})
@@ -258,33 +305,38 @@ func (c *checker) readPacks(ctx context.Context) error {
 }
 
 // readPack verifies pack n of the table. If the pack is damaged, readPack looks for the damaged segments.
-func (c *checker) readPack(ctx context.Context, n int, rec *pack.Manifest) error {
-	defer c.done.Add(1)
-	err := c.verify(ctx, rec, rec.Segments, 0, int64(rec.Size))
+func (c *checker) readPack(ctx context.Context, n int, manifest *pack.Manifest) error {
+	defer c.packsDone.Add(1)
+
+	err := c.verify(ctx, manifest, manifest.Segments, 0, int64(manifest.Size))
 	if err == nil {
-		c.sound.Store(rec.Name, true)
-	}
-	if err == nil || ctx.Err() != nil {
+		c.intact.Store(manifest.Name, true)
 		return ctx.Err()
 	}
-	c.wrong.Add(1)
-	c.packProblem(rec.Name, store.Damaged(store.PackName(rec.Name), err))
-	for i, s := range table.SegmentInfos(rec) {
-		if c.verify(ctx, rec, rec.Segments[i:i+1], int64(s.Off), int64(s.Off+s.Stored)) != nil {
-			c.bad.Store([2]int{n, i}, true)
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+
+	c.packsDamaged.Add(1)
+	c.packProblem(manifest.Name, store.Damaged(store.PackName(manifest.Name), err))
+	for i, segment := range table.SegmentInfos(manifest) {
+		err := c.verify(ctx, manifest, manifest.Segments[i:i+1], int64(segment.Off), int64(segment.Off+segment.Stored))
+		if err != nil {
+			c.bad.Store(segmentKey{pack: n, segment: i}, true)
 		}
 	}
 	return ctx.Err()
 }
 
 // verify reads a pack from off up to end, and verifies the segments that begin at off. If the range includes the
-// footer, it must be the record of the index.
-func (c *checker) verify(ctx context.Context, rec *pack.Manifest, segments []pack.Segment, off, end int64) error {
-	body, err := c.repo.storage.OpenRange(ctx, rec.Name, rec.Size, off, end)
+// footer, it must be the manifest of the index.
+func (c *checker) verify(ctx context.Context, manifest *pack.Manifest, segments []pack.Segment, off, end int64) error {
+	body, err := c.repo.storage.OpenRange(ctx, manifest.Name, manifest.Size, off, end)
 	if err != nil {
 		return err
 	}
 	defer body.Close()
+
 	var r store.SegmentReader
 	for i, s := range table.SegmentInfos(&pack.Manifest{Segments: segments}) {
 		data, err := r.Read(body, 0, s)
@@ -299,14 +351,18 @@ func (c *checker) verify(ctx context.Context, rec *pack.Manifest, segments []pac
 			data = data[x.Len:]
 		}
 	}
-	if end < int64(rec.Size) {
+
+	if end < int64(manifest.Size) {
 		return nil
 	}
 	rest, err := io.ReadAll(body)
-	if err == nil && !bytes.HasSuffix(rest, rec.End()) {
-		err = fmt.Errorf("footer and index differ: %w", report.ErrCorrupt)
+	if err != nil {
+		return err
 	}
-	return err
+	if !bytes.HasSuffix(rest, manifest.End()) {
+		return fmt.Errorf("footer and index differ: %w", report.ErrCorrupt)
+	}
+	return nil
 }
 
 // dir reports whether everything in a directory of s can be restored. It names the paths that cannot.
@@ -317,6 +373,7 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 	if c.walked[walkedDir{e.Subtree, path}] {
 		return false
 	}
+
 	entries, err := store.ReadDir(e.Subtree, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
 		node, err := c.fetch(ctx, s, path, id)
 		if err != nil {
@@ -327,15 +384,19 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 		return entries, branch, err
 	})
 	clean = c.parsed(s, path, e.Subtree, err)
+
+	// The walk continues after a damaged entry, to name all damaged paths.
 	c.prefetch(ctx, store.Subtrees(entries))
 	for i := range entries {
-		switch child := &entries[i]; child.Type {
+		child := &entries[i]
+		switch child.Type {
 		case tree.Dir:
 			clean = c.dir(ctx, s, tree.Join(path, child.Name), child) && clean
 		case tree.File:
 			clean = c.file(ctx, s, tree.Join(path, child.Name), child) && clean
 		}
 	}
+
 	if clean {
 		c.clean[e.Subtree] = true
 	} else {
@@ -399,18 +460,25 @@ func (c *checker) fetch(ctx context.Context, s *snapshot.Snapshot, path string, 
 // readable reports whether a chunk is in a segment that is not known to be damaged. Otherwise, it names the path.
 func (c *checker) readable(ctx context.Context, s *snapshot.Snapshot, path string, id chunk.ID) bool {
 	err := report.ErrNotExist
-	for _, l := range c.table.All(id) {
-		if _, bad := c.bad.Load([2]int{l.Pack, l.Segment}); bad || c.table.State(l.Pack) == table.Lost {
+	for _, loc := range c.table.All(id) {
+		key := segmentKey{pack: loc.Pack, segment: loc.Segment}
+		_, bad := c.bad.Load(key)
+		state := c.table.State(loc.Pack)
+		if bad || state == table.Lost {
 			continue
 		}
-		if c.table.State(l.Pack) == table.Valid {
+		if state == table.Valid {
 			return true
 		}
-		if _, err = c.repo.storage.Chunk(ctx, id, true); err == nil { // readPacks skips removed packs, which may be damaged
+
+		// readPacks skips removed packs, so this pack may be damaged.
+		_, err = c.repo.storage.Chunk(ctx, id, true)
+		if err == nil {
 			return true
 		}
-		c.bad.Store([2]int{l.Pack, l.Segment}, true)
+		c.bad.Store(key, true)
 	}
+
 	c.blame(s, path, id, err)
 	return false
 }
@@ -419,21 +487,28 @@ func (c *checker) readable(ctx context.Context, s *snapshot.Snapshot, path strin
 // a removed pack only if there is no other.
 func (c *checker) blame(s *snapshot.Snapshot, path string, id chunk.ID, err error) {
 	var objects []string
-	all := c.table.All(id)
-	for _, l := range all {
-		if name := c.table.Name(l.Pack); !c.repo.storage.Removed(name) {
+	locations := c.table.All(id)
+	for _, loc := range locations {
+		name := c.table.Name(loc.Pack)
+		if !c.repo.storage.Removed(name) {
 			objects = append(objects, store.PackName(name))
 		}
 	}
-	if len(all) == 0 {
-		objects, err = []string{store.IndexDir}, c.repo.storage.Missing(id)
-	} else if len(objects) == 0 {
-		objects = []string{store.PackName(c.table.Name(all[0].Pack))}
+
+	switch {
+	case len(locations) == 0:
+		objects = []string{store.IndexDir}
+		err = c.repo.storage.Missing(id)
+	case len(objects) == 0:
+		objects = []string{store.PackName(c.table.Name(locations[0].Pack))}
 	}
+
 	for _, object := range objects {
-		if p := c.problem(object, err); !c.touched[[2]string{object, path}] {
-			c.touched[[2]string{object, path}] = true
-			p.Touches = append(p.Touches, s.ID[:8]+":"+path)
+		problem := c.problem(object, err)
+		key := blamedPath{object: object, path: path}
+		if !c.blamed[key] {
+			c.blamed[key] = true
+			problem.Touches = append(problem.Touches, s.ID[:8]+":"+path)
 		}
 	}
 }

@@ -23,35 +23,51 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 	if len(going) == 0 {
 		return nil
 	}
+	storage := p.repo.storage
+
+	// from has the numbers of the packs that contain a needed chunk.
 	from := make(map[int]bool)
-	err := p.table.Visit(func(id chunk.ID, l table.Loc) {
-		if !from[l.Pack] && going[p.table.Name(l.Pack)] && p.needs(id) {
-			from[l.Pack] = true
+	err := p.table.Visit(func(id chunk.ID, loc table.Loc) {
+		if !from[loc.Pack] && going[p.table.Name(loc.Pack)] && p.needs(id) {
+			from[loc.Pack] = true
 		}
 	})
 	if err != nil || len(from) == 0 {
 		return err
 	}
+
 	err = p.copyPacks(ctx, from, going)
 	if errors.Is(err, upstream.ErrFull) {
 		p.full = err
-		err = p.repo.storage.NewWriter(ctx).Finish() // describes the packs that were written until then
+
+		// An empty writer adds the packs that were written until then to the index.
+		err = storage.NewWriter(ctx).Finish()
 	}
-	described := err == nil
-	if described || errors.Is(err, upstream.ErrFull) {
-		err = p.repo.storage.Confirm(ctx)
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, upstream.ErrFull) {
 		return err
 	}
-	return p.table.Visit(func(id chunk.ID, l table.Loc) {
-		if from[l.Pack] && p.needs(id) && !(described && p.repo.storage.Has(id, going)) {
-			p.stuck = true
-			for _, at := range p.table.All(id) {
-				p.held[p.table.Name(at.Pack)] = true
-			}
+	indexed := err == nil
+	if err := storage.Confirm(ctx); err != nil {
+		return err
+	}
+
+	return p.table.Visit(func(id chunk.ID, loc table.Loc) {
+		if !from[loc.Pack] || !p.needs(id) {
+			return
+		}
+		safe := indexed && storage.Has(id, going)
+		if !safe {
+			p.hold(id)
 		}
 	})
+}
+
+// hold keeps this pass from deleting or removing any pack that contains a chunk.
+func (p *pruner) hold(id chunk.ID) {
+	p.stuck = true
+	for _, loc := range p.table.All(id) {
+		p.held[p.table.Name(loc.Pack)] = true
+	}
 }
 
 // needs reports whether a snapshot needs a chunk.
@@ -64,78 +80,112 @@ func (p *pruner) needs(id chunk.ID) bool {
 // because the originals stay for a day, and backups need space, too.
 func (p *pruner) affordable(ctx context.Context, from map[int]bool) (map[int]bool, error) {
 	free, err := p.repo.storage.Backend().Free(ctx)
-	room, some := (free-p.copied)/2, make(map[int]bool)
-	for _, n := range slices.SortedFunc(maps.Keys(from), func(a, b int) int { return cmp.Compare(p.needed[a].bytes, p.needed[b].bytes) }) {
-		if p.table.State(n) == table.Lost {
+	room := (free - p.copied) / 2
+	cheapestFirst := slices.SortedFunc(maps.Keys(from), func(a, b int) int {
+		return cmp.Compare(p.needed[a].bytes, p.needed[b].bytes)
+	})
+
+	chosen := make(map[int]bool)
+	for _, number := range cheapestFirst {
+		if p.table.State(number) == table.Lost {
 			continue
 		}
-		if room -= p.needed[n].bytes; room < 0 {
+		room -= p.needed[number].bytes
+		if room < 0 {
 			p.full = upstream.ErrFull
 			break
 		}
-		some[n] = true
+		chosen[number] = true
 	}
-	return some, err
+	return chosen, err
 }
 
 // copyPacks copies the needed chunks of as many packs as there is room for.
 func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pack.Name]bool) error {
-	some, err := p.affordable(ctx, from)
-	if err != nil || len(some) == 0 {
+	chosen, err := p.affordable(ctx, from)
+	if err != nil || len(chosen) == 0 {
 		return err
 	}
 	w := p.repo.storage.NewRewriter(ctx, going)
+
+	// One reader can work while the other waits for the backend.
 	var readers errgroup.Group
-	readers.SetLimit(min(2, p.repo.storage.Workers())) // one can read while the other waits for the backend
-	w.Fail(p.eachManifest(w.Context(), func(n int, rec *pack.Manifest) error {
-		if some[n] {
+	readers.SetLimit(min(2, p.repo.storage.Workers()))
+	err = p.eachManifest(w.Context(), func(number int, manifest *pack.Manifest) error {
+		if chosen[number] {
 			readers.Go(func() error {
-				w.Fail(p.copyPack(w, rec, going))
+				w.Fail(p.copyPack(w, manifest, going))
 				return nil
 			})
 		}
 		return nil
-	}))
-	_ = readers.Wait() // Finish returns their first error
+	})
+	w.Fail(err)
+
+	// Finish returns the first error of the readers.
+	_ = readers.Wait()
 	err = w.Finish()
+
 	p.copied += w.Uploaded()
 	p.result.Uploaded += w.Uploaded()
 	return err
 }
 
 // copyPack copies the needed chunks of a pack, unless they are lost or readable in a pack that stays.
-func (p *pruner) copyPack(w *store.Writer, rec *pack.Manifest, going map[pack.Name]bool) (err error) {
-	ctx, st := w.Context(), p.repo.storage
-	var wants []store.Want
-	rec.Each(func(segment int, off uint32, c pack.Chunk) {
-		if err == nil && p.needs(c.ID) {
-			if err = st.Verify(ctx, c.ID, going); !st.Has(c.ID, going) {
-				wants = append(wants, store.Want{ID: c.ID, Segment: uint32(segment), Off: off, Len: c.Len})
-			}
-		}
-	})
+func (p *pruner) copyPack(w *store.Writer, manifest *pack.Manifest, going map[pack.Name]bool) error {
+	ctx := w.Context()
+	wants, err := p.chunksToCopy(ctx, manifest, going)
 	if err != nil {
 		return err
 	}
-	var job *store.Job // the chunks of one segment stay together
-	info := table.Info{Name: rec.Name, Size: rec.Size, Segments: table.SegmentInfos(rec)}
-	return new(store.SegmentReader).ReadPack(ctx, st, info, wants, func(i int, data []byte, err error) error {
-		switch s := info.Segments[wants[i].Segment]; {
+	info := table.Info{Name: manifest.Name, Size: manifest.Size, Segments: table.SegmentInfos(manifest)}
+
+	// job collects the chunks of one segment, so that they stay together.
+	var job *store.Job
+	copyChunk := func(i int, data []byte, err error) error {
+		segment := info.Segments[wants[i].Segment]
+		switch {
 		case report.IsLost(err):
+			// copy notices that this chunk has no other location.
 		case err != nil:
 			return err
-		case s.Tree:
+		case segment.Tree:
 			return w.Tree(wants[i].ID, data)
 		default:
 			if job == nil {
-				job = store.NewJob(!s.Compressed)
+				job = store.NewJob(!segment.Compressed)
 			}
 			job.Add(data, nil, nil)
 		}
-		if job == nil || i+1 < len(wants) && wants[i+1].Segment == wants[i].Segment {
+
+		segmentContinues := i+1 < len(wants) && wants[i+1].Segment == wants[i].Segment
+		if job == nil || segmentContinues {
 			return nil
 		}
-		defer func() { job = nil }()
-		return w.Submit(job)
+		complete := job
+		job = nil
+		return w.Submit(complete)
+	}
+
+	var reader store.SegmentReader
+	return reader.ReadPack(ctx, p.repo.storage, info, wants, copyChunk)
+}
+
+// chunksToCopy returns the needed chunks of a pack that have no readable copy in a pack that stays.
+func (p *pruner) chunksToCopy(
+	ctx context.Context, manifest *pack.Manifest, going map[pack.Name]bool,
+) (wants []store.Want, err error) {
+	storage := p.repo.storage
+	manifest.Each(func(segment int, off uint32, c pack.Chunk) {
+		if err != nil || !p.needs(c.ID) {
+			return
+		}
+
+		// Verify comes first, because it marks a pack with a damaged copy as lost.
+		err = storage.Verify(ctx, c.ID, going)
+		if !storage.Has(c.ID, going) {
+			wants = append(wants, store.Want{ID: c.ID, Segment: uint32(segment), Off: off, Len: c.Len})
+		}
 	})
+	return wants, err
 }

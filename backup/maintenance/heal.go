@@ -25,13 +25,19 @@ func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, er
 	if !report.IsLost(err) {
 		return data, err
 	}
-	for _, o := range h.others {
-		if _, known := o.Store.Lookup(id); known {
-			if data, oerr := o.Store.Chunk(ctx, id, ahead); !report.IsLost(oerr) {
-				return data, oerr // if the target does not answer, the chunk may still be there
-			}
+
+	for _, other := range h.others {
+		if _, known := other.Store.Lookup(id); !known {
+			continue
+		}
+
+		// If the target does not answer, the chunk may still be there. So that error ends the search.
+		data, otherErr := other.Store.Chunk(ctx, id, ahead)
+		if !report.IsLost(otherErr) {
+			return data, otherErr
 		}
 	}
+
 	if node := h.repo.storage.CachedNode(id); node != nil {
 		return node, nil
 	}
@@ -41,23 +47,27 @@ func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, er
 // heal finds chunks that snapshots need and that no valid pack contains, and stores them again.
 // lost are the chunks that no target has.
 func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int, lost map[chunk.ID]bool, err error) {
-	for _, o := range h.others {
-		if err := o.Store.Refresh(ctx); err != nil {
+	for _, other := range h.others {
+		if err := other.Store.Refresh(ctx); err != nil {
 			return 0, nil, fmt.Errorf("looking for data at another target: %w", err)
 		}
 	}
+
 	lost = make(map[chunk.ID]bool)
-	missing, undecodable, err := h.repo.catalog.Lacking(ctx, func(ctx context.Context, id chunk.ID) ([]byte, error) {
+	readNode := func(ctx context.Context, id chunk.ID) ([]byte, error) {
 		data, err := h.chunk(ctx, id, true)
-		if report.IsLost(err) { // the chunks below this directory, or in this list, cannot be found
+		if report.IsLost(err) {
+			// The chunks below this directory, or in this list, cannot be found.
 			lost[id] = true
 			return nil, snapshot.ErrSkip
 		}
 		return data, err
-	}, all...)
+	}
+	missing, undecodable, err := h.repo.catalog.Lacking(ctx, readNode, all...)
 	if err != nil {
 		return 0, nil, err
 	}
+
 	nowhere, err := h.repo.catalog.Recover(ctx, missing, h.chunk)
 	for _, id := range slices.Concat(nowhere, undecodable) {
 		lost[id] = true
@@ -67,11 +77,14 @@ func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int
 
 // giveUp replaces snapshots that need lost chunks by copies in which the lost files and directories are
 // marked as missing.
-func (m *Maintainer) giveUp(ctx context.Context, all []*snapshot.Snapshot, lost map[chunk.ID]bool) (done []*snapshot.Snapshot, err error) {
-	p, err := m.catalog.Begin(ctx)
+func (m *Maintainer) giveUp(
+	ctx context.Context, all []*snapshot.Snapshot, lost map[chunk.ID]bool,
+) (done []*snapshot.Snapshot, err error) {
+	publisher, err := m.catalog.Begin(ctx)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, s := range all {
 		g := &salvager{repo: m, intake: scan.NewIntake(ctx, m.storage), lost: lost}
 		next := *s
@@ -80,14 +93,17 @@ func (m *Maintainer) giveUp(ctx context.Context, all []*snapshot.Snapshot, lost 
 		if err := g.intake.Finish(); err != nil {
 			return done, err
 		}
-		if ids, err := m.storage.FileIDs(ctx, s.HalfRead()); err != nil || g.anyLost(ids) {
+
+		halfRead, err := m.storage.FileIDs(ctx, s.HalfRead())
+		if err != nil || g.anyLost(halfRead) {
 			next.Beside = nil
 		}
 		if !changed && len(next.Beside) == len(s.Beside) {
 			continue
 		}
+
 		next.Partial = true
-		if err := p.Replace(ctx, s, &next); err != nil {
+		if err := publisher.Replace(ctx, s, &next); err != nil {
 			return done, err
 		}
 		done = append(done, &next)
@@ -106,6 +122,8 @@ func (g *salvager) anyLost(ids []chunk.ID) bool {
 	return slices.ContainsFunc(ids, func(id chunk.ID) bool { return g.lost[id] })
 }
 
+// dir marks the lost files and directories in e as missing. If there are any, it stores the directory again and
+// updates e.
 func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err error) {
 	if e.Flags&tree.Missing != 0 {
 		return false, ctx.Err()
@@ -118,29 +136,42 @@ func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err er
 	if err != nil {
 		return false, err
 	}
+
 	for i := range entries {
-		c := &entries[i]
-		switch c.Type {
+		child := &entries[i]
+		childChanged := false
+		switch child.Type {
 		case tree.Dir:
-			below, err := g.dir(ctx, c)
-			if err != nil {
-				return false, err
-			}
-			changed = changed || below
+			childChanged, err = g.dir(ctx, child)
 		case tree.File:
-			ids, err := g.repo.storage.FileIDs(ctx, c)
-			if err != nil && !report.IsLost(err) {
-				return false, err
-			}
-			if err != nil || g.anyLost(ids) {
-				c.Flags = c.Flags&^(tree.Indirect|tree.Changed) | tree.Missing
-				c.Content, c.Holes, c.Size = nil, nil, 0
-				changed = true
-			}
+			childChanged, err = g.file(ctx, child)
 		}
+		if err != nil {
+			return false, err
+		}
+		changed = changed || childChanged
 	}
+
 	if !changed {
 		return false, nil
 	}
 	return true, g.intake.Dir(e, entries)
+}
+
+// file marks e as missing if a part of it is lost.
+func (g *salvager) file(ctx context.Context, e *tree.Entry) (changed bool, err error) {
+	ids, err := g.repo.storage.FileIDs(ctx, e)
+	if err != nil && !report.IsLost(err) {
+		return false, err
+	}
+	if err == nil && !g.anyLost(ids) {
+		return false, nil
+	}
+
+	e.Flags &^= tree.Indirect | tree.Changed
+	e.Flags |= tree.Missing
+	e.Content = nil
+	e.Holes = nil
+	e.Size = 0
+	return true, nil
 }

@@ -19,12 +19,14 @@ type Maintainer struct {
 
 // New returns the Maintainer of a repository. It adds the number of problems that checks find to problems.
 func New(c *snapshot.Catalog, problems metric.Counter) *Maintainer {
-	return &Maintainer{c, c.Store, problems}
+	return &Maintainer{catalog: c, storage: c.Store, problems: problems}
 }
 
 // ObjectProblem is a damaged or missing object.
 type ObjectProblem struct {
-	Object  string   `json:"object"`  // name at the target
-	Err     string   `json:"error"`   //
-	Touches []string `json:"touches"` // "SNAPSHOT:/path" of each path that cannot be restored without the object, with its newest such snapshot
+	Object string `json:"object"` // name at the target
+	Err    string `json:"error"`  //
+
+	// Touches has "SNAPSHOT:/path" for each path that cannot be restored without the object, with its newest snapshot.
+	Touches []string `json:"touches"`
 }

@@ -2,7 +2,6 @@ package maintenance
 
 import (
 	"context"
-	"slices"
 
 	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
@@ -11,12 +10,19 @@ import (
 // merge describes the needed packs that no index object describes, and replaces damaged index objects. Unless the pass
 // is stuck, it then merges small tombstones, and small or outdated index objects. A later pass deletes the originals.
 func (p *pruner) merge(ctx context.Context) error {
-	needed := slices.DeleteFunc(slices.Clone(p.unindexed), func(rec *pack.Manifest) bool {
-		n, _ := p.table.Number(rec.Name)
-		return p.needed[n].chunks == 0
-	})
-	if _, err := p.writeIndex(ctx, needed); err != nil || p.stuck {
+	var needed []*pack.Manifest
+	for _, manifest := range p.unindexed {
+		number, _ := p.table.Number(manifest.Name)
+		if p.needed[number].chunks > 0 {
+			needed = append(needed, manifest)
+		}
+	}
+	if _, err := p.writeIndex(ctx, needed); err != nil {
 		return err
+	}
+
+	if p.stuck {
+		return nil
 	}
 	if err := p.mergeTombstones(ctx); err != nil {
 		return err
@@ -24,10 +30,11 @@ func (p *pruner) merge(ctx context.Context) error {
 	return p.mergeIndexes(ctx)
 }
 
-// Tombstones with fewer names than smallTombstone are merged. Larger ones stay, because each merge would write the names of
-// many years again.
+// Tombstones with fewer names than smallTombstone are merged. Larger ones stay, because each merge would write the
+// names of many years again.
 const smallTombstone = 1 << 16
 
+// mergeTombstones writes one tombstone that replaces the small ones, if there are many.
 func (p *pruner) mergeTombstones(ctx context.Context) error {
 	replaced := make(map[pack.Name]bool)
 	for _, x := range p.tombstones {
@@ -35,12 +42,15 @@ func (p *pruner) mergeTombstones(ctx context.Context) error {
 			replaced[n] = true
 		}
 	}
+
 	var names, merged []pack.Name
 	for _, x := range p.tombstones {
 		if !replaced[x.Name] && len(x.Names) < smallTombstone {
-			names, merged = append(names, x.Names...), append(merged, x.Name)
+			names = append(names, x.Names...)
+			merged = append(merged, x.Name)
 		}
 	}
+
 	if len(merged) < p.many {
 		return nil
 	}
@@ -55,7 +65,7 @@ func (p *pruner) isDeleted(name pack.Name) bool {
 
 // isOutdated reports whether more than a quarter of the chunks in an index object belong to deleted packs.
 func (p *pruner) isOutdated(x *indexObject) bool {
-	all, deleted := 0, 0
+	var all, deleted int
 	for _, n := range x.packs {
 		all += p.table.Chunks(n)
 		if p.isDeleted(p.table.Name(n)) {
@@ -70,7 +80,8 @@ func (p *pruner) chooseIndexes() []pack.Name {
 	var outdated, small []pack.Name
 	for n, x := range p.indexes {
 		switch {
-		case x.replaced || x.err != nil:
+		case x.replaced, x.err != nil:
+			continue
 		case p.isOutdated(x):
 			outdated = append(outdated, n)
 		case x.Size < store.IndexSize/2:
@@ -98,22 +109,7 @@ func (p *pruner) mergeIndexes(ctx context.Context) error {
 			chosen = chosen[1:]
 		}
 
-		err := p.repo.storage.EachIndex(ctx, next.Replaces, p.repo.storage.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
-			if err != nil {
-				return err
-			}
-			for _, rec := range x.Manifests {
-				if !seen[rec.Name] && !p.isDeleted(rec.Name) {
-					seen[rec.Name] = true
-					next.Manifests = append(next.Manifests, rec)
-				}
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
-		if _, _, err := p.repo.storage.PutIndex(ctx, &next); err != nil {
+		if err := p.rewriteIndexes(ctx, &next, seen); err != nil {
 			return err
 		}
 		p.result.Indexes += len(next.Replaces)
@@ -121,16 +117,44 @@ func (p *pruner) mergeIndexes(ctx context.Context) error {
 	return nil
 }
 
-// writeIndex writes index objects with these records, which replace all damaged index objects. It returns their names.
-func (v *survey) writeIndex(ctx context.Context, records []*pack.Manifest) (replaced []string, err error) {
-	x := pack.Index{Manifests: records}
-	for n, i := range v.indexes {
-		if i.err != nil && !i.replaced {
-			x.Replaces, replaced = append(x.Replaces, n), append(replaced, i.Name)
+// rewriteIndexes fills next from the index objects that it replaces, and stores it. It leaves out deleted packs and the
+// packs in seen, and adds the other packs to seen.
+func (p *pruner) rewriteIndexes(ctx context.Context, next *pack.Index, seen map[pack.Name]bool) error {
+	storage := p.repo.storage
+	collect := func(_ pack.Name, index *pack.Index, err error) error {
+		if err != nil {
+			return err
+		}
+		for _, manifest := range index.Manifests {
+			if !seen[manifest.Name] && !p.isDeleted(manifest.Name) {
+				seen[manifest.Name] = true
+				next.Manifests = append(next.Manifests, manifest)
+			}
+		}
+		return nil
+	}
+	if err := storage.EachIndex(ctx, next.Replaces, storage.ReadIndex, collect); err != nil {
+		return err
+	}
+
+	_, _, err := storage.PutIndex(ctx, next)
+	return err
+}
+
+// writeIndex writes index objects with these manifests, which replace all damaged index objects. It returns the names
+// of the damaged objects.
+func (v *survey) writeIndex(ctx context.Context, manifests []*pack.Manifest) (replaced []string, err error) {
+	index := pack.Index{Manifests: manifests}
+	for name, object := range v.indexes {
+		if object.err != nil && !object.replaced {
+			index.Replaces = append(index.Replaces, name)
+			replaced = append(replaced, object.Name)
 		}
 	}
-	if len(x.Manifests)+len(x.Replaces) > 0 {
-		_, _, err = v.repo.storage.PutIndex(ctx, &x)
+	if len(index.Manifests) == 0 && len(index.Replaces) == 0 {
+		return nil, nil
 	}
+
+	_, _, err = v.repo.storage.PutIndex(ctx, &index)
 	return replaced, err
 }

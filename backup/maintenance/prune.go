@@ -53,35 +53,58 @@ type PruneReport struct {
 // it, and a later one deletes it, normally after a day. Backups may run at the same time, here and
 // on other machines. If it is not certain what snapshots need, Prune deletes nothing and returns an
 // error.
-func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (rep PruneReport, err error) {
-	wait, passes := snapshot.Waiting, 1
-	if o.Now {
-		if m.storage.Backend().ListsLate() {
-			return rep, ErrListsLate
-		}
-		wait, passes = 0, 2
+func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, error) {
+	var result PruneReport
+	if o.Now && m.storage.Backend().ListsLate() {
+		return result, ErrListsLate
 	}
+
 	started := time.Now()
-	defer report.Every(o.Progress, func() report.Progress { return report.Progress{Phase: "prune", Started: started} })()
-	defer func() { // also if the prune fails, because a thief can make it fail
-		if err = cmp.Or(err, m.Relock(ctx)); err != nil {
-			err = fmt.Errorf("pruning: %w", err)
-		}
-	}()
+	stopProgress := report.Every(o.Progress, func() report.Progress {
+		return report.Progress{Phase: "prune", Started: started}
+	})
+	defer stopProgress()
+
+	pruneErr := m.runPasses(ctx, o.Now, &result)
+
+	// Extend the locks even if the prune has failed, because a thief can make it fail.
+	relockErr := m.Relock(ctx)
+	if err := cmp.Or(pruneErr, relockErr); err != nil {
+		return result, fmt.Errorf("pruning: %w", err)
+	}
+	return result, nil
+}
+
+// runPasses runs one pass. With now, it runs two or more passes, which have no waiting period. A full backend is an
+// error only if the passes have achieved nothing.
+func (m *Maintainer) runPasses(ctx context.Context, now bool, result *PruneReport) error {
+	wait := snapshot.Waiting
+	passes := 1
+	if now {
+		wait = 0
+		passes = 2
+	}
+
 	var full error
 	for n := 1; n <= passes; n++ {
-		p, before := m.newPass(wait, &rep), rep.Marked+rep.Removed
-		if err = p.run(upstream.LongTask(ctx)); err != nil {
-			return rep, err
+		before := result.Marked + result.Removed
+		p := m.newPass(wait, result)
+		if err := p.run(upstream.LongTask(ctx)); err != nil {
+			return err
 		}
-		if full = p.full; o.Now && full != nil && rep.Marked+rep.Removed > before {
-			passes = min(n+2, maxPasses) // one pass copies more, and another one deletes the originals
+
+		// On a full disk, one more pass copies more, and another pass deletes the originals.
+		full = p.full
+		progressed := result.Marked+result.Removed > before
+		if now && full != nil && progressed {
+			passes = min(n+2, maxPasses)
 		}
 	}
-	if full != nil && rep.Marked+rep.Removed == 0 {
-		return rep, full
+
+	if result.Marked+result.Removed == 0 {
+		return full
 	}
-	return rep, nil
+	return nil
 }
 
 // pruner is one pass of a prune. Data is safe only if the steps keep their order; see FORMAT.md.
@@ -96,7 +119,7 @@ type pruner struct {
 	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
 	due        []pack.Name                       // packs and snapshots that this pass may delete, sorted
 	snapshots  *snapshot.Listing
-	used       slots              // the best place of each needed chunk
+	used       slots              // the best location of each needed chunk
 	needed     []usage            // by number of the pack
 	stuck      bool               // a needed chunk is lost, or could not be copied
 	held       map[pack.Name]bool // packs that contain such a chunk
@@ -111,15 +134,23 @@ type usage struct {
 	totalBytes int64 // bytes of all chunks in the pack
 }
 
-// slots is a set of places in a table.
+// slots is a set of locations in a table.
 type slots []uint64
 
-func (s slots) has(l table.Loc) bool { return s[l.Slot/64]>>(l.Slot%64)&1 != 0 }
+func (s slots) has(l table.Loc) bool { return (s[l.Slot/64]>>(l.Slot%64))&1 != 0 }
 
 func (s slots) add(l table.Loc) { s[l.Slot/64] |= 1 << (l.Slot % 64) }
 
-func (m *Maintainer) newPass(wait time.Duration, rep *PruneReport) *pruner {
-	return &pruner{survey: m.newSurvey(m.storage.ReadIndex), wait: wait, clock: time.Now, many: smallMany, result: rep, held: make(map[pack.Name]bool)}
+// newPass returns a pass that carries out the tombstones that are older than wait. It adds its numbers to result.
+func (m *Maintainer) newPass(wait time.Duration, result *PruneReport) *pruner {
+	return &pruner{
+		survey: m.newSurvey(m.storage.ReadIndex),
+		wait:   wait,
+		clock:  time.Now,
+		many:   smallMany,
+		result: result,
+		held:   make(map[pack.Name]bool),
+	}
 }
 
 // repairTorn makes sure that the target has the documents that the prune has read from the cache.
@@ -128,14 +159,28 @@ func (p *pruner) repairTorn(ctx context.Context) error {
 	return err
 }
 
+// run has the steps of the proof in FORMAT.md, in their order.
 func (p *pruner) run(ctx context.Context) error {
 	defer p.close()
-	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.repairTorn, p.markUsed, p.rescue, p.delete} {
+
+	steps := []func(context.Context) error{
+		p.readTombstones,
+		p.readSnapshots,
+		p.readIndex,
+		p.repairTorn,
+		p.markUsed,
+		p.rescue,
+		p.delete,
+	}
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
-	if err := p.merge(ctx); errors.Is(err, upstream.ErrFull) {
+
+	// On a full disk, replace must still run, because it frees space.
+	err := p.merge(ctx)
+	if errors.Is(err, upstream.ErrFull) {
 		p.full = err
 	} else if err != nil {
 		return err
@@ -143,6 +188,7 @@ func (p *pruner) run(ctx context.Context) error {
 	return p.replace(ctx)
 }
 
+// close adds the problems of this pass to the result.
 func (p *pruner) close() {
 	p.result.Problems = p.report(p.result.Problems)
 }
@@ -153,28 +199,32 @@ func (p *pruner) readTombstones(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Read the clock after the tombstones. Otherwise, if the machine slept in between, a new tombstone would seem to come
-	// from the future, and count as old. Read the clock before the snapshots, so that a tombstone counts as old only if
-	// it was old when the snapshots were listed.
+
+	// Read the clock after the tombstones. Otherwise, if the machine slept in between, a new tombstone would seem to
+	// come from the future, and count as old. Read the clock before the snapshots, so that a tombstone counts as old
+	// only if it was old when the snapshots were listed.
 	p.now = p.clock()
+
 	p.tombstones = make(map[pack.Name]*snapshot.Tombstone, len(all))
-	for _, x := range all {
-		p.tombstones[x.Name] = x
-		if p.isOld(x.Written) {
-			p.due = append(p.due, x.Names...)
+	for _, tombstone := range all {
+		p.tombstones[tombstone.Name] = tombstone
+		if p.isOld(tombstone.Written) {
+			p.due = append(p.due, tombstone.Names...)
 		}
 	}
 	slices.SortFunc(p.due, pack.Name.Compare)
 	return nil
 }
 
-// readSnapshots reads all tombstones again, and then the snapshots. The first list may lack a tombstone that was written
-// during the listing, although it contains a newer tombstone. The second list contains both.
-func (p *pruner) readSnapshots(ctx context.Context) (err error) {
-	if p.snapshots, err = p.repo.catalog.Listing(ctx); err != nil {
+// readSnapshots reads all tombstones again, and then the snapshots. The first list may lack a tombstone that was
+// written during the listing, although it contains a newer tombstone. The second list contains both.
+func (p *pruner) readSnapshots(ctx context.Context) error {
+	listing, err := p.repo.catalog.Listing(ctx)
+	if err != nil {
 		return err
 	}
-	return p.snapshots.Err()
+	p.snapshots = listing
+	return listing.Err()
 }
 
 // readIndex builds the table of all packs.
@@ -185,8 +235,9 @@ func (p *pruner) readIndex(ctx context.Context) error {
 	return p.readFooters(ctx)
 }
 
-// isOld reports whether the waiting period of a tombstone is over. A time in the future comes from a wrong clock. It counts
-// as old, because the tombstone could otherwise wait for years. Without a waiting period, the clock does not matter.
+// isOld reports whether the waiting period that began at t is over. A time in the future comes from a wrong clock. It
+// counts as old, because a tombstone could otherwise wait for years. Without a waiting period, the clock does not
+// matter.
 func (p *pruner) isOld(t time.Time) bool {
 	age := p.now.Sub(t)
 	return p.wait == 0 || age >= p.wait || age < -time.Hour
@@ -198,51 +249,69 @@ func (p *pruner) isDue(n pack.Name) bool {
 	return ok
 }
 
-// markUsed marks the chunks that snapshots need. A directory that is lost stops the pass, because it is unknown which chunks
-// it needs.
+// markUsed marks the chunks that snapshots need. A directory that is lost stops the pass, because it is unknown which
+// chunks it needs.
 func (p *pruner) markUsed(ctx context.Context) error {
-	defer p.repo.storage.DropSegments()
+	storage := p.repo.storage
+	defer storage.DropSegments()
+
 	p.used = make(slots, p.table.Len()/64+1)
-	walked, lost := slices.Clone(p.used), 0
-	note := func(id chunk.ID) (l table.Loc, exists bool) {
-		if l, exists = p.table.Lookup(id); exists {
-			p.used.add(l)
-		}
-		return l, exists && p.table.State(l.Pack) != table.Lost
-	}
-	u := &snapshot.Needs{Read: p.repo.storage.NodeData}
-	u.Dir = func(id chunk.ID) (fresh bool, err error) {
-		l, exists := note(id)
+	walked := make(slots, len(p.used))
+	lost := 0
+
+	needs := &snapshot.Needs{Read: storage.NodeData}
+	needs.Dir = func(id chunk.ID) (fresh bool, err error) {
+		loc, exists := p.markChunk(id)
 		if !exists {
-			return false, fmt.Errorf("a repair is needed: %w", p.repo.storage.Missing(id))
+			return false, fmt.Errorf("a repair is needed: %w", storage.Missing(id))
 		}
-		defer walked.add(l)
-		return !walked.has(l), nil
+		fresh = !walked.has(loc)
+		walked.add(loc)
+		return fresh, nil
 	}
-	u.Data = func(id chunk.ID) {
-		if _, exists := note(id); !exists {
+	needs.Data = func(id chunk.ID) {
+		if _, exists := p.markChunk(id); !exists {
 			lost++
 		}
 	}
-	err := u.Walk(ctx, p.snapshots.Counted...)
+
+	err := needs.Walk(ctx, p.snapshots.Counted...)
 	if p.table.Broken() {
 		return table.ErrDamaged
 	}
 	if err != nil {
 		return err
 	}
-	if p.stuck = lost > 0; p.stuck {
+
+	p.stuck = lost > 0
+	if p.stuck {
 		p.problem(store.PackDir, fmt.Errorf("%d needed chunks of files are lost: %w", lost, report.ErrNotExist))
 	}
-	if n := len(u.Undecodable); n > 0 {
+	if n := len(needs.Undecodable); n > 0 {
 		p.problem(store.SnapshotDir, fmt.Errorf("%d directories cannot be decoded: %w", n, report.ErrCorrupt))
 	}
+	return p.measurePacks()
+}
+
+// markChunk marks the best location of a chunk as used. exists is false if no pack that is left contains the chunk.
+func (p *pruner) markChunk(id chunk.ID) (loc table.Loc, exists bool) {
+	loc, known := p.table.Lookup(id)
+	if !known {
+		return loc, false
+	}
+	p.used.add(loc)
+	return loc, p.table.State(loc.Pack) != table.Lost
+}
+
+// measurePacks adds up how much of each pack is needed.
+func (p *pruner) measurePacks() error {
 	p.needed = make([]usage, p.table.Packs())
-	return p.table.Visit(func(_ chunk.ID, l table.Loc) {
-		x := &p.needed[l.Pack]
-		if x.totalBytes += int64(l.Stored); p.used.has(l) {
-			x.chunks++
-			x.bytes += int64(l.Stored)
+	return p.table.Visit(func(_ chunk.ID, loc table.Loc) {
+		needed := &p.needed[loc.Pack]
+		needed.totalBytes += int64(loc.Stored)
+		if p.used.has(loc) {
+			needed.chunks++
+			needed.bytes += int64(loc.Stored)
 		}
 	})
 }
@@ -259,28 +328,41 @@ func (p *pruner) rescue(ctx context.Context) error {
 	return p.copy(ctx, removed)
 }
 
-// delete deletes the packs and snapshots whose tombstones are old enough. Then it deletes tombstones and index objects that
-// were merged into newer ones. While a needed chunk is not in a valid pack, it deletes nothing that may contain the
-// chunk, and no tombstone, because a running backup must learn of the loss.
+// delete deletes the packs and snapshots whose tombstones are old enough. Then it deletes tombstones and index objects
+// that were merged into newer ones. While a needed chunk is not in a valid pack, it deletes nothing that may contain
+// the chunk. It also deletes no tombstone then, because a running backup must notice the loss.
 func (p *pruner) delete(ctx context.Context) error {
-	var names []string
-	for n, i := range p.packs {
-		if _, known := p.table.Number(n); p.isDue(n) && !p.held[n] && (known || !p.stuck) {
-			names = append(names, store.PackName(n))
-			delete(p.packs, n)
+	var objects []string
+	for name, listed := range p.packs {
+		if p.mayDeletePack(name) {
+			objects = append(objects, store.PackName(name))
+			delete(p.packs, name)
 			p.result.Removed++
-			p.result.RemovedBytes += i.Size
+			p.result.RemovedBytes += listed.Size
 		}
 	}
-	for _, n := range p.snapshots.Removed {
-		if p.isDue(n) {
-			names = append(names, store.SnapshotDir+n.String())
+
+	for _, name := range p.snapshots.Removed {
+		if p.isDue(name) {
+			objects = append(objects, store.SnapshotDir+name.String())
 		}
 	}
+
 	if !p.stuck {
-		names = append(names, p.merged()...)
+		objects = append(objects, p.merged()...)
 	}
-	return upstream.DeleteAll(ctx, p.repo.storage.Backend(), names)
+	return upstream.DeleteAll(ctx, p.repo.storage.Backend(), objects)
+}
+
+// mayDeletePack reports whether a pack is due, and cannot contain the last copy of a needed chunk.
+func (p *pruner) mayDeletePack(name pack.Name) bool {
+	if !p.isDue(name) || p.held[name] {
+		return false
+	}
+
+	// A pack with unknown content may contain a chunk that is lost.
+	_, contentKnown := p.table.Number(name)
+	return contentKnown || !p.stuck
 }
 
 // merged returns the tombstones and index objects that were merged into newer ones, if the newer ones are old enough.
@@ -306,38 +388,32 @@ func (p *pruner) merged() (names []string) {
 	return names
 }
 
-// replace copies the needed chunks of packs that waste space, and then writes a tombstone that names these packs. It also
-// removes old checkpoints. A later pass deletes these packs and checkpoints.
+// replace copies the needed chunks of packs that waste space, and then writes a tombstone that names these packs. It
+// also removes old checkpoints. A later pass deletes these packs and checkpoints.
 func (p *pruner) replace(ctx context.Context) error {
 	chosen := p.choose()
 	if err := p.copy(ctx, chosen); err != nil {
 		return err
 	}
+
 	var names []pack.Name
 	p.result.Kept = 0
-	for n, i := range p.packs {
-		number, known := p.table.Number(n)
+	for name, listed := range p.packs {
+		number, known := p.table.Number(name)
 		switch {
-		case chosen[n] && !p.held[n]:
-			names = append(names, n)
+		case chosen[name] && !p.held[name]:
+			names = append(names, name)
 			p.result.Marked++
-			p.result.MarkedBytes += i.Size
-			p.result.Rewritten += min(p.needed[number].chunks, 1)
+			p.result.MarkedBytes += listed.Size
+			if p.needed[number].chunks > 0 {
+				p.result.Rewritten++
+			}
 		case known && p.table.State(number) == table.Valid:
 			p.result.Kept++
 		}
 	}
-	counted := make(map[pack.Name]*snapshot.Snapshot)
-	for _, s := range p.snapshots.Counted {
-		counted[s.Name] = s
-	}
-	for _, s := range p.snapshots.Counted {
-		for _, n := range s.Replaces {
-			if c := counted[n]; c != nil && c.Incomplete { // remove only checkpoints, even if a snapshot lists others
-				names = append(names, n)
-			}
-		}
-	}
+
+	names = append(names, p.replacedCheckpoints()...)
 	if len(names) == 0 {
 		return nil
 	}
@@ -345,27 +421,53 @@ func (p *pruner) replace(ctx context.Context) error {
 	return p.repo.catalog.WriteTombstone(ctx, names, nil)
 }
 
+// replacedCheckpoints returns the checkpoints that other snapshots replace. It never returns a complete snapshot, even
+// if another snapshot lists it.
+func (p *pruner) replacedCheckpoints() (names []pack.Name) {
+	isCheckpoint := make(map[pack.Name]bool)
+	for _, s := range p.snapshots.Counted {
+		isCheckpoint[s.Name] = s.Incomplete
+	}
+
+	for _, s := range p.snapshots.Counted {
+		for _, name := range s.Replaces {
+			if isCheckpoint[name] {
+				names = append(names, name)
+			}
+		}
+	}
+	return names
+}
+
 // choose returns the packs of which too little is needed, and the small packs if there are many.
 func (p *pruner) choose() map[pack.Name]bool {
-	chosen, small := make(map[pack.Name]bool), make(map[pack.Name]bool)
-	for n, x := range p.needed {
-		name := p.table.Name(n)
-		switch i := p.packs[name]; {
-		case p.table.State(n) != table.Valid || !p.isOld(i.ModTime):
-		case x.chunks == 0 || float64(x.totalBytes-x.bytes) > maxUnused*float64(x.totalBytes):
+	chosen := make(map[pack.Name]bool)
+	small := make(map[pack.Name]bool)
+	for number, needed := range p.needed {
+		name := p.table.Name(number)
+		listed := p.packs[name]
+		if p.table.State(number) != table.Valid || !p.isOld(listed.ModTime) {
+			continue
+		}
+
+		unused := needed.totalBytes - needed.bytes
+		wasteful := float64(unused) > maxUnused*float64(needed.totalBytes)
+		switch {
+		case needed.chunks == 0, wasteful:
 			chosen[name] = true
-		case p.repo.storage.Small(i.Size, x.chunks):
+		case p.repo.storage.Small(listed.Size, needed.chunks):
 			small[name] = true
 		}
 	}
+
 	if len(small) >= p.many {
 		maps.Copy(chosen, small)
 	}
 	return chosen
 }
 
-// dropTombstone deletes a tombstone that no machine can read. The packs that it names then count as valid again. So data
-// may be lost if another prune is running, or is paused on a sleeping machine.
+// dropTombstone deletes a tombstone that no machine can read. The packs that it names then count as valid again. So
+// data may be lost if another prune is running, or is paused on a sleeping machine.
 func (m *Maintainer) dropTombstone(ctx context.Context, n pack.Name) error {
 	if err := m.storage.Backend().Delete(ctx, store.TombstoneDir+n.String()); err != nil {
 		return fmt.Errorf("dropping a tombstone: %w", err)

@@ -1,6 +1,7 @@
 package maintenance
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path"
@@ -15,32 +16,34 @@ import (
 const relockers = 8
 
 // Relock extends the locks of all objects except removed packs and snapshots, if the backend locks objects (see
-// [upstream.Locker]). So a thief of this machine's credentials cannot destroy old backups. Tombstones are locked as well:
-// without them, the packs that they name would count again.
+// [upstream.Locker]). So a thief of this machine's credentials cannot destroy old backups. Tombstones are locked as
+// well: without them, the packs that they name would count again.
 func (m *Maintainer) Relock(ctx context.Context) error {
-	l := m.storage.Backend().Locker()
-	if l == nil {
+	locker := m.storage.Backend().Locker()
+	if locker == nil {
 		return nil
 	}
 	if err := m.catalog.NoteTombstones(ctx); err != nil {
 		return err
 	}
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(relockers)
-	err := m.storage.Backend().List(ctx, "", "", func(i upstream.Info) error {
-		if n, err := pack.ParseName(path.Base(i.Name)); err == nil && m.storage.Removed(n) {
+
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(relockers)
+	listErr := m.storage.Backend().List(ctx, "", "", func(info upstream.Info) error {
+		name, err := pack.ParseName(path.Base(info.Name))
+		if err == nil && m.storage.Removed(name) {
 			return nil
 		}
-		g.Go(func() error {
-			_, err := l.Extend(gctx, i.Name, i.ModTime)
+		group.Go(func() error {
+			_, err := locker.Extend(groupCtx, info.Name, info.ModTime)
 			return err
 		})
-		return gctx.Err()
+		return groupCtx.Err()
 	})
-	if own := g.Wait(); own != nil {
-		err = own // this error stopped the list
-	}
-	if err != nil {
+
+	// An error of Extend comes first, because it has stopped the listing.
+	extendErr := group.Wait()
+	if err := cmp.Or(extendErr, listErr); err != nil {
 		return fmt.Errorf("extending locks: %w", err)
 	}
 	return nil

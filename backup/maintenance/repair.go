@@ -17,17 +17,24 @@ import (
 
 // RepairOptions say how thorough a repair is.
 type RepairOptions struct {
-	ReadData bool                // read all data; otherwise, only packs that are missing or have a wrong length are found
-	Part     Part                // with ReadData: the packs to read
-	Others   []*snapshot.Catalog // other targets of the same backup key, which may have copies of damaged data
-	GiveUp   bool                // delete unreadable snapshots and tombstones, and lost files in other snapshots; no prune may run meanwhile
+	// ReadData makes the repair read all data. Otherwise, it finds only packs that are missing or have a wrong length.
+	ReadData bool
+	Part     Part // with ReadData: the packs to read
+
+	// Others are other targets of the same backup key, which may have copies of damaged data.
+	Others []*snapshot.Catalog
+
+	// GiveUp deletes unreadable snapshots and tombstones, and lost files in other snapshots. No prune may run
+	// meanwhile.
+	GiveUp bool
+
 	Progress func(report.Progress)
 }
 
 // RepairReport says what a repair did.
 type RepairReport struct {
 	Indexes []string             `json:"indexes"` // damaged index objects that were replaced
-	Packs   int                  `json:"packs"`   // packs that were missing in the index, and were added from their footers
+	Packs   int                  `json:"packs"`   // packs that were added to the index from their footers
 	Lost    []ObjectProblem      `json:"lost"`    // unreadable objects of which no copy was found
 	Again   []string             `json:"again"`   // damaged or missing packs, which were removed
 	Cached  []string             `json:"cached"`  // damaged snapshots and tombstones that were replaced from the cache
@@ -39,9 +46,12 @@ type RepairReport struct {
 // Repair replaces damaged data if it finds a copy: in other packs, in the undamaged parts of damaged packs, at other
 // targets or in the cache of this machine.
 func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairReport, err error) {
-	for _, step := range []func(context.Context, *RepairOptions, *RepairReport) error{
-		m.repairDocuments, m.repairPacks, m.repairChunks,
-	} {
+	steps := []func(context.Context, *RepairOptions, *RepairReport) error{
+		m.repairDocuments,
+		m.repairPacks,
+		m.repairChunks,
+	}
+	for _, step := range steps {
 		if err := step(upstream.LongTask(ctx), &o, &rep); err != nil {
 			return rep, fmt.Errorf("repairing: %w", err)
 		}
@@ -54,30 +64,42 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 	if err := m.catalog.NoteTombstones(ctx); err != nil {
 		return err
 	}
-	return m.badDocuments(ctx, func(dir string, n pack.Name, err error) error {
-		if !errors.Is(err, report.ErrCorrupt) && !errors.Is(err, report.ErrVersion) { // damage can change the version
+
+	return m.badDocuments(ctx, func(dir string, name pack.Name, err error) error {
+		// Damage can also change the version.
+		corrupt := errors.Is(err, report.ErrCorrupt)
+		if !corrupt && !errors.Is(err, report.ErrVersion) {
 			return err
 		}
-		name := dir + n.String()
-		switch sealed := m.storage.IntactCopy(dir, n); {
-		case sealed != nil:
-			rep.Cached = append(rep.Cached, name)
-			return m.storage.PutSealed(ctx, name, sealed)
-		case !o.GiveUp || !errors.Is(err, report.ErrCorrupt) || errors.Is(err, store.ErrBroken):
-			rep.Lost = append(rep.Lost, ObjectProblem{Object: name, Err: err.Error()})
-			return nil
-		case dir == store.TombstoneDir:
-			return m.dropTombstone(ctx, n)
+
+		object := dir + name.String()
+		if sealed := m.storage.IntactCopy(dir, name); sealed != nil {
+			rep.Cached = append(rep.Cached, object)
+			return m.storage.PutSealed(ctx, object, sealed)
 		}
-		return m.catalog.Drop(ctx, &snapshot.Snapshot{Name: n}) // a prune stops at an unreadable snapshot
+
+		mayDelete := o.GiveUp && corrupt && !errors.Is(err, store.ErrBroken)
+		if !mayDelete {
+			rep.Lost = append(rep.Lost, ObjectProblem{Object: object, Err: err.Error()})
+			return nil
+		}
+		if dir == store.TombstoneDir {
+			return m.dropTombstone(ctx, name)
+		}
+
+		// The snapshot must go, because a prune stops at an unreadable snapshot.
+		return m.catalog.Drop(ctx, &snapshot.Snapshot{Name: name})
 	})
 }
 
 // repairPacks describes the packs that no readable index object describes. It removes packs that are damaged or
 // missing, so that every machine stores their chunks again.
 func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *RepairReport) (err error) {
-	c := m.newChecker(&checkProgress{options: CheckOptions{ReadData: o.ReadData, Part: o.Part}, started: time.Now()})
-	defer report.Every(o.Progress, c.progress)()
+	options := CheckOptions{ReadData: o.ReadData, Part: o.Part}
+	c := m.newChecker(&checkProgress{options: options, started: time.Now()})
+	stopProgress := report.Every(o.Progress, c.progress)
+	defer stopProgress()
+
 	if err := m.catalog.NoteTombstones(ctx); err != nil {
 		return err
 	}
@@ -86,10 +108,13 @@ func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *Rep
 			return err
 		}
 	}
+
 	rep.Packs = len(c.unindexed)
-	if rep.Indexes, err = c.writeIndex(ctx, c.unindexed); err != nil || len(c.damaged) == 0 {
+	rep.Indexes, err = c.writeIndex(ctx, c.unindexed)
+	if err != nil || len(c.damaged) == 0 {
 		return err
 	}
+
 	damaged := slices.SortedFunc(maps.Keys(c.damaged), pack.Name.Compare)
 	for _, n := range damaged {
 		rep.Again = append(rep.Again, store.PackName(n))
@@ -106,11 +131,15 @@ func (m *Maintainer) repairChunks(ctx context.Context, o *RepairOptions, rep *Re
 	if err != nil {
 		return err
 	}
-	healed, lost, err := (&healer{m, o.Others}).heal(ctx, l.Counted)
+
+	h := &healer{repo: m, others: o.Others}
+	healed, lost, err := h.heal(ctx, l.Counted)
 	if err != nil {
 		return err
 	}
-	rep.Healed, rep.Chunks = healed, len(lost)
+	rep.Healed = healed
+	rep.Chunks = len(lost)
+
 	if len(lost) > 0 && o.GiveUp {
 		rep.GivenUp, err = m.giveUp(ctx, l.Counted, lost)
 	}

@@ -21,7 +21,7 @@ import (
 // Its table does not change afterwards, whatever other runs do. It only shares its memory with the table of the Store.
 type survey struct {
 	repo *Maintainer
-	read func(context.Context, pack.Name) ([]byte, error) // reads an index object, from the cache or from the backend
+	read indexReader
 
 	indexes   map[pack.Name]*indexObject
 	packs     map[pack.Name]listedPack // packs that exist
@@ -32,6 +32,9 @@ type survey struct {
 	problems map[string]*ObjectProblem // by object
 	damaged  map[pack.Name]bool        // packs that are certainly missing or damaged
 }
+
+// indexReader reads an index object, from the cache or from the backend.
+type indexReader = func(context.Context, pack.Name) ([]byte, error)
 
 // listedPack is the part of an [upstream.Info] that a survey keeps for each pack.
 type listedPack struct {
@@ -48,51 +51,30 @@ type indexObject struct {
 	replaced bool // a readable index object replaces it
 }
 
-func (m *Maintainer) newSurvey(read func(context.Context, pack.Name) ([]byte, error)) *survey {
-	return &survey{repo: m, read: read, table: m.storage.EmptyTable(),
-		problems: make(map[string]*ObjectProblem), damaged: make(map[pack.Name]bool)}
+func (m *Maintainer) newSurvey(read indexReader) *survey {
+	return &survey{
+		repo:     m,
+		read:     read,
+		table:    m.storage.EmptyTable(),
+		problems: make(map[string]*ObjectProblem),
+		damaged:  make(map[pack.Name]bool),
+	}
 }
 
-// build builds the table. The caller has read the tombstones. take lists index objects before packs, because a backup
+// build builds the table. The caller has read the tombstones. build lists index objects before packs, because a backup
 // writes packs first. So each pack in a listed index object is also in the list of packs, unless it was lost or
 // deleted.
 func (v *survey) build(ctx context.Context) error {
-	if err := v.repo.storage.Refresh(ctx); err != nil {
+	storage := v.repo.storage
+	if err := storage.Refresh(ctx); err != nil {
 		return err
 	}
-	err := v.repo.storage.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
-		v.table = v.repo.storage.EmptyTable()
-		v.indexes = make(map[pack.Name]*indexObject)
-		v.packs = make(map[pack.Name]listedPack)
-		if err := v.repo.storage.List(ctx, store.PackDir, v.notePack); err != nil {
-			return err
-		}
-		return v.repo.storage.EachIndex(ctx, slices.Collect(maps.Keys(listed)), v.read, func(n pack.Name, x *pack.Index, err error) error {
-			v.indexes[n] = &indexObject{Info: listed[n], err: err}
-			if err == nil {
-				v.indexes[n].replaces = x.Replaces
-				for _, rec := range x.Manifests {
-					v.indexes[n].packs = append(v.indexes[n].packs, v.add(rec))
-				}
-			}
-			return nil
-		})
-	})
+	err := storage.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error { return v.load(ctx, listed) })
 	if err != nil {
 		return err
 	}
-	for _, x := range v.indexes {
-		for _, n := range x.replaces {
-			if old := v.indexes[n]; old != nil {
-				old.replaced = true
-			}
-		}
-	}
-	for _, x := range v.indexes {
-		if x.err != nil && !x.replaced {
-			v.problem(x.Name, x.err)
-		}
-	}
+
+	v.examineIndexes()
 	for n := range v.table.Packs() {
 		if err := v.examine(ctx, n); err != nil {
 			return err
@@ -101,45 +83,94 @@ func (v *survey) build(ctx context.Context) error {
 	return nil
 }
 
+// load lists the packs, and reads the listed index objects into a new table.
+func (v *survey) load(ctx context.Context, listed map[pack.Name]upstream.Info) error {
+	storage := v.repo.storage
+	v.table = storage.EmptyTable()
+	v.indexes = make(map[pack.Name]*indexObject)
+	v.packs = make(map[pack.Name]listedPack)
+	if err := storage.List(ctx, store.PackDir, v.notePack); err != nil {
+		return err
+	}
+
+	names := slices.Collect(maps.Keys(listed))
+	return storage.EachIndex(ctx, names, v.read, func(name pack.Name, index *pack.Index, err error) error {
+		object := &indexObject{Info: listed[name], err: err}
+		v.indexes[name] = object
+		if err != nil {
+			return nil
+		}
+
+		object.replaces = index.Replaces
+		for _, manifest := range index.Manifests {
+			object.packs = append(object.packs, v.add(manifest))
+		}
+		return nil
+	})
+}
+
+// examineIndexes marks the index objects that others replace. Each other unreadable index object is a problem.
+func (v *survey) examineIndexes() {
+	for _, object := range v.indexes {
+		for _, name := range object.replaces {
+			if old := v.indexes[name]; old != nil {
+				old.replaced = true
+			}
+		}
+	}
+
+	for _, object := range v.indexes {
+		if object.err != nil && !object.replaced {
+			v.problem(object.Name, object.err)
+		}
+	}
+}
+
 // notePack records that a pack exists.
 func (v *survey) notePack(n pack.Name, i upstream.Info) {
 	v.packs[n] = listedPack{Size: i.Size, ModTime: i.ModTime}
 }
 
 // add adds a pack to the table, and returns its number.
-func (v *survey) add(rec *pack.Manifest) int {
+func (v *survey) add(manifest *pack.Manifest) int {
 	state := table.Valid
-	if v.repo.storage.Removed(rec.Name) {
+	if v.repo.storage.Removed(manifest.Name) {
 		state = table.Removed
 	}
-	return v.table.Add(rec, state)
+	return v.table.Add(manifest, state)
 }
 
 // examine marks pack n of the table as lost if it is missing or has a wrong length. It first requests a valid pack by
 // name, because the list may be late.
 func (v *survey) examine(ctx context.Context, n int) error {
-	name, size := v.table.Name(n), seal.SealedSize(int64(v.table.Size(n)))
+	name := v.table.Name(n)
+	size := seal.SealedSize(int64(v.table.Size(n)))
 	if v.packs[name].Size == size {
 		return nil
 	}
-	if v.table.State(n) == table.Valid {
-		i, err := v.repo.storage.Backend().Head(ctx, store.PackName(name))
-		switch {
-		case errors.Is(err, upstream.ErrNotExist):
-			err = report.ErrNotExist
-		case errors.Is(err, upstream.ErrDamaged):
-			err = fmt.Errorf("%w: %w", report.ErrCorrupt, err)
-		case err != nil:
-			return fmt.Errorf("looking for %s: %w", store.PackName(name), err)
-		default:
-			v.notePack(name, i)
-			if i.Size == size {
-				return nil
-			}
-			err = fmt.Errorf("%d bytes, want %d: %w", i.Size, size, report.ErrCorrupt)
-		}
-		v.packProblem(name, err)
+	if v.table.State(n) != table.Valid {
+		v.table.SetState(n, table.Lost)
+		return nil
 	}
+
+	var damage error
+	info, err := v.repo.storage.Backend().Head(ctx, store.PackName(name))
+	switch {
+	case errors.Is(err, upstream.ErrNotExist):
+		damage = report.ErrNotExist
+	case errors.Is(err, upstream.ErrDamaged):
+		damage = fmt.Errorf("%w: %w", report.ErrCorrupt, err)
+	case err != nil:
+		return fmt.Errorf("looking for %s: %w", store.PackName(name), err)
+	default:
+		v.notePack(name, info)
+		if info.Size == size {
+			return nil
+		}
+		damage = fmt.Errorf("%d bytes, want %d: %w", info.Size, size, report.ErrCorrupt)
+	}
+
+	v.packProblem(name, damage)
 	v.table.SetState(n, table.Lost)
 	return nil
 }
@@ -158,12 +189,12 @@ func (v *survey) readFooters(ctx context.Context) error {
 			continue
 		}
 
-		rec, err := v.repo.storage.Footer(ctx, n, upstream.Info{Name: store.PackName(n), Size: i.Size})
+		manifest, err := v.repo.storage.Footer(ctx, n, upstream.Info{Name: store.PackName(n), Size: i.Size})
 		switch {
 		case err == nil:
-			v.unindexed = append(v.unindexed, rec)
-			v.add(rec)
-			v.repo.storage.AddUnindexed(rec)
+			v.unindexed = append(v.unindexed, manifest)
+			v.add(manifest)
+			v.repo.storage.AddUnindexed(manifest)
 		case errors.Is(err, report.ErrNotExist):
 			delete(v.packs, n)
 		case !errors.Is(err, report.ErrCorrupt):
@@ -175,29 +206,38 @@ func (v *survey) readFooters(ctx context.Context) error {
 	return nil
 }
 
-// eachManifest calls fn once with the number and the record of each pack in the table.
+// eachManifest calls fn once with the number and the manifest of each pack in the table.
 func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) error) error {
 	seen := make([]bool, v.table.Packs())
-	each := func(records []*pack.Manifest) error {
-		for _, rec := range records {
-			if n, ok := v.table.Number(rec.Name); ok && !seen[n] {
-				seen[n] = true
-				if err := fn(n, rec); err != nil {
-					return err
-				}
+	visit := func(manifests []*pack.Manifest) error {
+		for _, manifest := range manifests {
+			number, known := v.table.Number(manifest.Name)
+			if !known || seen[number] {
+				continue
+			}
+			seen[number] = true
+			if err := fn(number, manifest); err != nil {
+				return err
 			}
 		}
 		return nil
 	}
-	if err := each(v.unindexed); err != nil {
+	if err := visit(v.unindexed); err != nil {
 		return err
 	}
-	names := slices.DeleteFunc(slices.Collect(maps.Keys(v.indexes)), func(n pack.Name) bool { return v.indexes[n].err != nil })
-	return v.repo.storage.EachIndex(ctx, names, v.repo.storage.ReadIndex, func(_ pack.Name, x *pack.Index, err error) error {
+
+	var readable []pack.Name
+	for name, object := range v.indexes {
+		if object.err == nil {
+			readable = append(readable, name)
+		}
+	}
+	storage := v.repo.storage
+	return storage.EachIndex(ctx, readable, storage.ReadIndex, func(_ pack.Name, index *pack.Index, err error) error {
 		if err != nil {
 			return err
 		}
-		return each(x.Manifests)
+		return visit(index.Manifests)
 	})
 }
 
@@ -214,12 +254,14 @@ func (v *survey) problem(object string, err error) *ObjectProblem {
 // packProblem records that a pack cannot be read.
 func (v *survey) packProblem(n pack.Name, err error) {
 	v.problem(store.PackName(n), err)
-	if report.IsLost(err) {
-		v.repo.storage.MarkLost(n)
-		v.mu.Lock()
-		defer v.mu.Unlock()
-		v.damaged[n] = true
+	if !report.IsLost(err) {
+		return
 	}
+	v.repo.storage.MarkLost(n)
+
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.damaged[n] = true
 }
 
 // report adds the problems to a list that does not have them yet, sorted by object.
