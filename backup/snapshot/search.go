@@ -24,7 +24,12 @@ func (r *Browser) Search(
 	if len(snapshots) == 0 {
 		return nil
 	}
-	x := searcher{browser: r, match: match, spare: make(chan struct{}, r.storage.Workers()), dirs: make(map[chunk.ID]*foundDir)}
+	x := searcher{
+		browser: r,
+		match:   match,
+		spare:   make(chan struct{}, r.storage.Workers()),
+		dirs:    make(map[chunk.ID]*foundDir),
+	}
 
 	// The newest snapshot comes first, because the others share most directories with it.
 	newest := snapshots[len(snapshots)-1]
@@ -80,7 +85,8 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 		return nil, err
 	}
 
-	entries, err := x.browser.storage.Select(ctx, id, func(e *tree.Entry) bool { return e.Type == tree.Dir || x.match(e.Name) })
+	relevant := func(e *tree.Entry) bool { return e.Type == tree.Dir || x.match(e.Name) }
+	entries, err := x.browser.storage.Select(ctx, id, relevant)
 	if err != nil {
 		return nil, err
 	}
