@@ -80,10 +80,10 @@ func Fill(r io.Reader, buffer []byte) (n int, end bool, err error) {
 
 // ExactBody returns a reader of r, which must have exactly size bytes. If r is shorter or longer, the reader fails
 // before it returns the last byte, so the receiver never has a complete body.
-func ExactBody(r io.Reader, size int64) io.Reader { return &exactReader{r: r, left: size} }
+func ExactBody(r io.Reader, size int64) io.Reader { return &exactReader{body: r, left: size} }
 
 type exactReader struct {
-	r    io.Reader
+	body io.Reader
 	left int64
 	err  error // returned by all further reads
 }
@@ -93,14 +93,14 @@ func (e *exactReader) Read(p []byte) (n int, err error) {
 		return 0, e.err
 	}
 	if e.left > 0 {
-		n, err = e.r.Read(p[:min(int64(len(p)), e.left)])
+		n, err = e.body.Read(p[:min(int64(len(p)), e.left)])
 		e.left -= int64(n)
 	}
 	switch {
 	case e.left > 0 && err == io.EOF:
 		err = fmt.Errorf("body is shorter than its size: %w", io.ErrUnexpectedEOF)
 	case e.left == 0 && err == nil:
-		if _, err = io.ReadFull(e.r, make([]byte, 1)); err == nil {
+		if _, err = io.ReadFull(e.body, make([]byte, 1)); err == nil {
 			err = errors.New("body is longer than its size")
 		}
 	}

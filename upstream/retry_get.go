@@ -18,7 +18,7 @@ type Opener func(off, n int64) (io.ReadCloser, Info, error)
 // Get is like [RetryPolicy.Do] for open. If a read fails with [ErrUnavailable], the reader opens the rest of the
 // range, unless the object has been replaced.
 func (p *RetryPolicy) Get(ctx context.Context, off, n int64, open Opener) (io.ReadCloser, Info, error) {
-	d := &download{p: p, ctx: ctx, open: open}
+	d := &download{policy: p, ctx: ctx, open: open}
 	info, err := d.request(off, n)
 	if err != nil {
 		return nil, Info{}, err
@@ -31,7 +31,7 @@ func (p *RetryPolicy) Get(ctx context.Context, off, n int64, open Opener) (io.Re
 
 type download struct {
 	io.ReadCloser // the current answer
-	p             *RetryPolicy
+	policy        *RetryPolicy
 	ctx           context.Context
 	open          Opener
 	info          Info
@@ -43,7 +43,7 @@ type download struct {
 }
 
 func (d *download) request(off, n int64) (info Info, err error) {
-	err = d.p.Do(d.ctx, RetryAlways, func() error {
+	err = d.policy.Do(d.ctx, RetryAlways, func() error {
 		body, found, err := d.open(off, n)
 		if err == nil {
 			d.ReadCloser, info = body, found
@@ -78,7 +78,7 @@ func (d *download) resume(cause error) error {
 	if d.off-d.from >= progress {
 		d.breaks = 0
 	}
-	if d.breaks++; d.breaks > d.p.Retries || !errors.Is(cause, ErrUnavailable) {
+	if d.breaks++; d.breaks > d.policy.Retries || !errors.Is(cause, ErrUnavailable) {
 		return cause
 	}
 	_ = d.Close() // it is broken anyway

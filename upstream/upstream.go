@@ -1,13 +1,13 @@
 // Package upstream defines the interface of a backend, which is not trusted.
 //
-// [Bucket] is the whole contract: write an object completely or not at all, read it, list names, and delete. Backups
-// need nothing else, so every store can hold them. The S3 endpoint needs an [ObjectBackend]. Package staging makes one of
-// the stores that are none.
-// Methods that protect data belong to Bucket, so every store and every wrapper has them.
+// [Backend] is the whole contract: write an object completely or not at all, read it, list names, and delete. Backups
+// need nothing else, so every backend can hold them. The S3 endpoint needs an [ObjectBackend]. Package staging makes one of
+// the backends that are none.
+// Methods that protect data belong to Backend, so every backend and every wrapper has them.
 //
 // A backend repeats each failed request with a [RetryPolicy]. So a long upload repeats only the part that failed.
 //
-// Package buckettest tests this contract. Every store passes it.
+// Package buckettest tests this contract. Every backend passes it.
 package upstream
 
 import (
@@ -21,12 +21,12 @@ import (
 	"coffer/internal/errhint"
 )
 
-// CacheAge is how long a bucket that lists late may answer any request as if the changes of other processes had not
+// CacheAge is how long a backend that lists late may answer any request as if the changes of other processes had not
 // happened.
 const CacheAge = 5 * time.Second
 
 // Backend stores objects by name. A name has 1 to [MaxName] bytes and uses "/" as
-// its separator. Every store accepts names of "a" to "z", "0" to "9", "-", "_",
+// its separator. Every backend accepts names of "a" to "z", "0" to "9", "-", "_",
 // "." and "/", without empty segments and without segments that begin with ".".
 //
 // All methods are safe for concurrent use and return when ctx is done.
@@ -53,26 +53,26 @@ type Backend interface {
 	// returns an error of fn unchanged.
 	List(ctx context.Context, prefix, after string, fn func(Info) error) error
 
-	// Delete removes the object, and all copies if the store allows several
+	// Delete removes the object, and all copies if the backend allows several
 	// objects of one name. Deleting an absent object succeeds. A locked object is
 	// only hidden (see [Locker]).
 	Delete(ctx context.Context, name string) error
 
 	// ListsLate reports whether a list may lack objects of the last hour. In such
-	// a store, ModTime is from the clock of the writer.
+	// a backend, ModTime is from the clock of the writer.
 	ListsLate() bool
 
-	// Free returns how many more bytes the store has room for, or [math.MaxInt64] if it does not say.
+	// Free returns how many more bytes the backend has room for, or [math.MaxInt64] if it does not say.
 	Free(ctx context.Context) (int64, error)
 
-	// Locker returns the object lock of the store, or nil if objects are not locked.
+	// Locker returns the object lock of the backend, or nil if objects are not locked.
 	Locker() Locker
 
 	// Close releases files, connections and processes. Call it last.
 	Close() error
 }
 
-// ObjectBackend is a Bucket that can hold the data of the S3 endpoint. It stores metadata, copies objects, and accepts an
+// ObjectBackend is a Backend that can hold the data of the S3 endpoint. It stores metadata, copies objects, and accepts an
 // object in parts.
 type ObjectBackend interface {
 	Backend
@@ -82,7 +82,7 @@ type ObjectBackend interface {
 	Copy(ctx context.Context, dst, src string, o PutOptions) (Info, error)
 
 	// StartMultipart begins an upload. The object gets the metadata o.Meta. The
-	// store removes abandoned uploads after some days.
+	// backend removes abandoned uploads after some days.
 	StartMultipart(ctx context.Context, name string, o PutOptions) (id string, err error)
 
 	// PutPart stores part number (1 to [MaxParts]) and replaces an earlier part of
@@ -112,7 +112,7 @@ type Locker interface {
 	Extend(ctx context.Context, name string, written time.Time) (bool, error)
 }
 
-// Limits of every Bucket.
+// Limits of every Backend.
 const (
 	MaxName  = 1024    // bytes in a name, including the prefix of an S3 bucket
 	MaxParts = 10000   // parts in an upload
@@ -130,13 +130,13 @@ type Info struct {
 	Meta    map[string]string // as given to Put; nil in a listing
 }
 
-// PutOptions are conditions and attributes of a write. Every store accepts the
-// zero value. A store that does not support an option returns
+// PutOptions are conditions and attributes of a write. Every backend accepts the
+// zero value. A backend that does not support an option returns
 // [errors.ErrUnsupported].
 type PutOptions struct {
 	// IfAbsent writes only if no object has this name. Otherwise, the error is
 	// ErrExists. Only one of several concurrent writers succeeds, except on cloud
-	// drives and on S3 services without conditional writes. There, a store looks
+	// drives and on S3 services without conditional writes. There, a backend looks
 	// first and then writes.
 	IfAbsent bool
 
@@ -229,7 +229,7 @@ func (o PutOptions) CheckConditions(head func() (Info, error)) error {
 	return err
 }
 
-// CheckName rejects names that no Bucket accepts.
+// CheckName rejects names that no Backend accepts.
 func CheckName(name string) error {
 	if name == "" || len(name) > MaxName {
 		return fmt.Errorf("object name has %d bytes, want 1 to %d", len(name), MaxName)
@@ -237,7 +237,7 @@ func CheckName(name string) error {
 	return nil
 }
 
-// CheckMeta rejects metadata that a store might change.
+// CheckMeta rejects metadata that a backend might change.
 func CheckMeta(meta map[string]string) error {
 	total := 0
 	for k, v := range meta {
@@ -259,7 +259,7 @@ func CheckMeta(meta map[string]string) error {
 	return nil
 }
 
-// CheckParts rejects a list of parts that no store accepts.
+// CheckParts rejects a list of parts that no backend accepts.
 func CheckParts(parts []Part) error {
 	if len(parts) == 0 || len(parts) > MaxParts {
 		return fmt.Errorf("%d parts, want 1 to %d", len(parts), MaxParts)

@@ -1,4 +1,4 @@
-// Package limit limits the bandwidth to stores.
+// Package limit limits the bandwidth to backends.
 package limit
 
 import (
@@ -27,7 +27,7 @@ func (w Window) holds(at time.Duration) bool {
 	return at >= w.From || at < w.To
 }
 
-// Limits limit the speed of all buckets that share them. Nil means no limit. Limits are safe for
+// Limits limit the speed of all backends that share them. Nil means no limit. Limits are safe for
 // concurrent use.
 type Limits struct {
 	mu      sync.Mutex

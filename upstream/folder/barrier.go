@@ -19,7 +19,7 @@ import (
 // never leave a name whose clusters are free, or have a second name: removing that name would later free the clusters
 // of another object. So clusters are stored before a name refers to them, and freed after the name is gone.
 
-// barrier makes all earlier changes durable. The first one of a Bucket always flushes, because another process may have
+// barrier makes all earlier changes durable. The first one of a Backend always flushes, because another process may have
 // been killed before its own barrier.
 func (f *Backend) barrier() error {
 	f.flushing.Lock()

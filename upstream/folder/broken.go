@@ -33,7 +33,7 @@ func (f *Backend) readDamagedDir(dir string) ([]fs.DirEntry, error) {
 		}
 		entries = append(entries, fs.FileInfoToDirEntry(info))
 	}
-	return entries, f.alive()
+	return entries, f.checkMounted()
 }
 
 // names lists a folder without describing its entries.

@@ -106,7 +106,7 @@ func (f *Backend) rename(ctx context.Context, temp string, d *os.File, base, nam
 		return err
 	}
 	defer unlock()
-	if err := f.condition(ctx, name, o); err != nil {
+	if err := f.checkConditions(ctx, name, o); err != nil {
 		return err
 	}
 	err = f.move(temp, d, base, o.IfAbsent)
@@ -119,8 +119,8 @@ func (f *Backend) rename(ctx context.Context, temp string, d *os.File, base, nam
 	return nil
 }
 
-// condition returns an error if the conditions of o do not hold.
-func (f *Backend) condition(ctx context.Context, name string, o upstream.PutOptions) error {
+// checkConditions returns an error if the conditions of o do not hold.
+func (f *Backend) checkConditions(ctx context.Context, name string, o upstream.PutOptions) error {
 	return o.CheckConditions(func() (upstream.Info, error) { return f.Head(ctx, name) })
 }
 

@@ -141,7 +141,7 @@ func checkCrash(t *testing.T, dir string, last map[string]int) {
 	}
 }
 
-// Conditions also hold between processes. Each bucket here has its own lock file, like two processes.
+// Conditions also hold between processes. Each backend here has its own lock file, like two processes.
 func TestTwoProcesses(t *testing.T) {
 	f, dir := newTestFolder(t)
 	g, err := Create(dir)

@@ -31,7 +31,7 @@ const (
 )
 
 // Backend is an [upstream.ObjectBackend] in a folder of a file system. Several processes
-// may use one folder. Bucket never follows a symbolic link out of the folder. It sets
+// may use one folder. Backend never follows a symbolic link out of the folder. It sets
 // no deadlines, because system calls cannot be cancelled.
 type Backend struct {
 	dir   string
@@ -48,8 +48,8 @@ type Backend struct {
 	flushed  atomic.Bool // no object was renamed since the last barrier began
 }
 
-// Create opens the folder dir as a bucket and first creates what is missing: dir, its
-// parents, and the files of an empty bucket.
+// Create opens the folder dir as a backend and first creates what is missing: dir, its
+// parents, and the files of an empty backend.
 func Create(dir string) (*Backend, error) {
 	if dir == "" {
 		return nil, errors.New("creating a folder: no path given")
@@ -67,11 +67,11 @@ func Create(dir string) (*Backend, error) {
 	return open(dir, creating)
 }
 
-// Open opens the bucket in the folder dir. If there is none, for example because its
+// Open opens the backend in the folder dir. If there is none, for example because its
 // disk is not mounted, it creates nothing and returns [fs.ErrNotExist].
 func Open(dir string) (*Backend, error) { return open(dir, writing) }
 
-// notMounted is the error for a folder that is not a bucket. It contains the path.
+// notMounted is the error for a folder that is not a backend. It contains the path.
 type notMounted string
 
 func (dir notMounted) Error() string {
@@ -84,8 +84,8 @@ func (notMounted) Is(target error) bool { return target == fs.ErrNotExist }
 type mode int
 
 const (
-	writing  mode = iota // completes a copy of a bucket, and removes what interrupted writers left behind
-	creating             // also makes a bucket of a new folder
+	writing  mode = iota // completes a copy of a backend, and removes what interrupted writers left behind
+	creating             // also makes a backend of a new folder
 	reading              // changes nothing
 )
 
@@ -109,8 +109,8 @@ func open(dir string, m mode) (*Backend, error) {
 	return f, nil
 }
 
-// prepare checks the marker, the file that makes a folder a bucket. If it is missing, and m is creating or the folder
-// is a copy without hidden files, prepare creates the folders of a bucket and then the marker. It also removes what
+// prepare checks the marker, the file that makes a folder a backend. If it is missing, and m is creating or the folder
+// is a copy without hidden files, prepare creates the folders of a backend and then the marker. It also removes what
 // interrupted writers left behind.
 func (f *Backend) prepare(m mode) error {
 	create := m == creating
@@ -119,7 +119,7 @@ func (f *Backend) prepare(m mode) error {
 		// A power cut has interrupted its write.
 		err = fs.ErrNotExist
 	}
-	isNew := errors.Is(err, fs.ErrNotExist) && (create || f.alive() == nil)
+	isNew := errors.Is(err, fs.ErrNotExist) && (create || f.checkMounted() == nil)
 	if err != nil && !isNew {
 		return err
 	}
@@ -130,7 +130,7 @@ func (f *Backend) prepare(m mode) error {
 		return nil
 	}
 
-	canRead := func(err error) bool { return isOne(err, readOnly) || !create && errors.Is(err, fs.ErrPermission) }
+	canRead := func(err error) bool { return isAnyOf(err, readOnly) || !create && errors.Is(err, fs.ErrPermission) }
 	for _, sub := range []string{layout.Tmp, partsFolder} {
 		err := f.root.MkdirAll(sub, 0o700)
 		if err != nil && !canRead(err) {
@@ -154,7 +154,7 @@ func (f *Backend) prepare(m mode) error {
 	f.fragile = durable.NeedsFlush(f.tmp)
 	if _, err = f.locks.open(f.root); err != nil {
 		if canRead(err) {
-			return nil // the bucket can still be read
+			return nil // the backend can still be read
 		}
 		return err
 	}
@@ -210,7 +210,7 @@ func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, f
 			return upstream.Info{}, folderError(err)
 		}
 	}
-	if err := f.condition(ctx, name, o); err != nil { // rename checks again; this avoids a useless copy
+	if err := f.checkConditions(ctx, name, o); err != nil { // rename checks again; this avoids a useless copy
 		return upstream.Info{}, err
 	}
 	temp, info, err := f.writeTemp(o.Meta, fill)
@@ -259,7 +259,7 @@ func (f *Backend) readDir(dir string) (entries []fs.DirEntry, err error) {
 		err = errors.Join(err, d.Close())
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, f.alive()
+		return nil, f.checkMounted()
 	}
 	if errors.Is(err, syscall.EIO) {
 		return f.readDamagedDir(dir)
@@ -275,7 +275,7 @@ func (f *Backend) Delete(ctx context.Context, name string) (err error) {
 	if err := f.remove(layout.Path(name), name); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	return f.alive()
+	return f.checkMounted()
 }
 
 func (f *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
@@ -298,7 +298,7 @@ func (f *Backend) open(ctx context.Context, name string) (*os.File, upstream.Inf
 	}
 	file, info, err := f.openPath(layout.Path(name))
 	if errors.Is(err, fs.ErrNotExist) {
-		err = cmp.Or(f.alive(), upstream.ErrNotExist)
+		err = cmp.Or(f.checkMounted(), upstream.ErrNotExist)
 	}
 	if err != nil {
 		return nil, upstream.Info{}, folderError(err)
@@ -340,9 +340,9 @@ func describe(file *os.File) (upstream.Info, error) {
 	return info, err
 }
 
-// alive returns [upstream.ErrUnavailable] if the folder has disappeared, for example because its disk was unplugged.
+// checkMounted returns [upstream.ErrUnavailable] if the folder has disappeared, for example because its disk was unplugged.
 // Objects whose files are missing may then still exist on the disk.
-func (f *Backend) alive() error {
+func (f *Backend) checkMounted() error {
 	_, err := f.root.Stat(layout.Marker)
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = f.root.Stat(layout.Profile)
@@ -364,20 +364,20 @@ func folderError(err error) error {
 	switch {
 	case errors.Is(err, upstream.ErrDamaged), errors.Is(err, upstream.ErrExists):
 		return err
-	case isOne(err, full):
+	case isAnyOf(err, full):
 		return fmt.Errorf("%w: %w", upstream.ErrFull, err)
-	case isOne(err, readOnly):
+	case isAnyOf(err, readOnly):
 		return errhint.With(err, "The disk may be failing. Restore from it, and replace it.")
 	case errors.Is(err, fs.ErrPermission):
 		return errhint.With(err, "allow this user to write to the folder")
-	case isOne(err, unavailable):
+	case isAnyOf(err, unavailable):
 		return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
 	}
 	return err
 }
 
-// isOne reports whether err is in a list of system errors.
-func isOne(err error, list []syscall.Errno) bool {
+// isAnyOf reports whether err is in a list of system errors.
+func isAnyOf(err error, list []syscall.Errno) bool {
 	var errno syscall.Errno
 	return errors.As(err, &errno) && slices.Contains(list, errno)
 }

@@ -8,7 +8,7 @@ import (
 	"coffer/upstream"
 )
 
-// ReadParts calls use with the content and the metadata that [Bucket.CompleteMultipart] would give the object. The
+// ReadParts calls use with the content and the metadata that [Backend.CompleteMultipart] would give the object. The
 // upload stays. body is valid until use returns, and an error of use is returned unchanged.
 func (f *Backend) ReadParts(
 	name, id string, parts []upstream.Part, use func(body *io.SectionReader, meta map[string]string) error,

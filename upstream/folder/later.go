@@ -25,10 +25,10 @@ type Later struct {
 	find func() (string, error) // where the folder is now
 	mode mode
 
-	mu    sync.Mutex
-	b     *Backend // nil while closed
-	users int      // calls that use b
-	idle  *time.Timer
+	mu      sync.Mutex
+	backend *Backend // nil while closed
+	users   int      // calls that use b
+	idle    *time.Timer
 }
 
 // NewLater returns a folder that can move, for example with its disk. Each time the folder is
@@ -38,12 +38,12 @@ func NewLater(find func() (string, error)) *Later { return &Later{find: find} }
 // NewReader is like [NewLater], but opening the folder creates and removes no files. The caller must only read.
 func NewReader(find func() (string, error)) *Later { return &Later{find: find, mode: reading} }
 
-// Open checks that the folder contains a bucket.
+// Open checks that the folder contains a backend.
 func (l *Later) Open(context.Context) error {
 	return l.do(func(*Backend) error { return nil })
 }
 
-// Create creates the folder and the files of an empty bucket, unless they exist.
+// Create creates the folder and the files of an empty backend, unless they exist.
 func (l *Later) Create(context.Context) error {
 	dir, err := l.find()
 	if err != nil {
@@ -60,15 +60,15 @@ func (l *Later) Create(context.Context) error {
 func (l *Later) acquire() (*Backend, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.b == nil {
+	if l.backend == nil {
 		b, err := l.open()
 		if err != nil {
 			return nil, err
 		}
-		l.b = b
+		l.backend = b
 	}
 	l.users++
-	return l.b, nil
+	return l.backend, nil
 }
 
 // open finds, opens and verifies the folder.
@@ -109,11 +109,11 @@ func (l *Later) release() {
 func (l *Later) Close() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.b == nil || l.users > 0 {
+	if l.backend == nil || l.users > 0 {
 		return nil
 	}
-	b := l.b
-	l.b = nil
+	b := l.backend
+	l.backend = nil
 	return b.Close()
 }
 
@@ -138,7 +138,7 @@ func (l *Later) do(fn func(*Backend) error) error {
 	return err
 }
 
-// CreateFolders is [Bucket.CreateFolders].
+// CreateFolders is [Backend.CreateFolders].
 func (l *Later) CreateFolders(ctx context.Context, names []string) error {
 	return l.do(func(b *Backend) error { return b.CreateFolders(ctx, names) })
 }
@@ -188,7 +188,7 @@ func (l *Later) CompleteMultipart(ctx context.Context, name, id string, parts []
 	return with(l, func(b *Backend) (upstream.Info, error) { return b.CompleteMultipart(ctx, name, id, parts, o) })
 }
 
-// ReadParts is [Bucket.ReadParts].
+// ReadParts is [Backend.ReadParts].
 func (l *Later) ReadParts(
 	name, id string, parts []upstream.Part, use func(body *io.SectionReader, meta map[string]string) error,
 ) error {

@@ -71,7 +71,7 @@ func (f *Backend) upload(id string) (upstream.Upload, map[string]string, error) 
 	}
 	file, info, err := f.openPath(partsDir(id) + "/upload")
 	if errors.Is(err, fs.ErrNotExist) {
-		return upstream.Upload{}, nil, fmt.Errorf("upload %s: %w", id, cmp.Or(f.alive(), upstream.ErrNotExist))
+		return upstream.Upload{}, nil, fmt.Errorf("upload %s: %w", id, cmp.Or(f.checkMounted(), upstream.ErrNotExist))
 	}
 	if err != nil {
 		return upstream.Upload{}, nil, err
@@ -83,7 +83,7 @@ func (f *Backend) upload(id string) (upstream.Upload, map[string]string, error) 
 	return upstream.Upload{Name: string(name), ID: id, Started: info.ModTime}, info.Meta, nil
 }
 
-// uploadOf is like [Bucket.upload], but returns an error if the upload belongs to another object than name.
+// uploadOf is like [Backend.upload], but returns an error if the upload belongs to another object than name.
 func (f *Backend) uploadOf(name, id string) (map[string]string, error) {
 	u, meta, err := f.upload(id)
 	if err == nil && u.Name != name {

@@ -18,7 +18,7 @@ const (
 	Version = "coffer folder 1\n" // content of Marker
 
 	// Profile is the file of the object coffer.json. If only Marker is missing, the folder is a copy without the hidden
-	// files. Then the bucket creates them again.
+	// files. Then the backend creates them again.
 	Profile = "coffer.json="
 )
 

@@ -17,7 +17,7 @@ const verifiedFor = 5 * time.Second
 func verify(b Backend, check func(context.Context, upstream.Backend) error) Backend {
 	v := &verified{Backend: b, check: check}
 	if backend, ok := b.(upstream.ObjectBackend); ok {
-		return &verifiedObjectBackend{verified: v, backend: backend}
+		return &verifiedObjects{verified: v, backend: backend}
 	}
 	return v
 }
@@ -98,40 +98,40 @@ func (v *verified) CreateFolders(ctx context.Context, names []string) error {
 	return creator.CreateFolders(ctx, names)
 }
 
-// verifiedObjectBackend is like verified, for an [upstream.ObjectBackend]. The parts of an upload need no check, because only the
+// verifiedObjects is like verified, for an [upstream.ObjectBackend]. The parts of an upload need no check, because only the
 // backend that has started it accepts them.
-type verifiedObjectBackend struct {
+type verifiedObjects struct {
 	*verified
 	backend upstream.ObjectBackend
 }
 
-func (v *verifiedObjectBackend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
+func (v *verifiedObjects) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (upstream.Info, error) {
 	return v.change(ctx, func() (upstream.Info, error) { return v.backend.Copy(ctx, dst, src, o) })
 }
 
-func (v *verifiedObjectBackend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+func (v *verifiedObjects) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
 	if err := v.ensure(ctx); err != nil {
 		return "", err
 	}
 	return v.backend.StartMultipart(ctx, name, o)
 }
 
-func (v *verifiedObjectBackend) PutPart(
+func (v *verifiedObjects) PutPart(
 	ctx context.Context, name, id string, number int, body io.Reader, size int64,
 ) (string, error) {
 	return v.backend.PutPart(ctx, name, id, number, body, size)
 }
 
-func (v *verifiedObjectBackend) CompleteMultipart(
+func (v *verifiedObjects) CompleteMultipart(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	return v.change(ctx, func() (upstream.Info, error) { return v.backend.CompleteMultipart(ctx, name, id, parts, o) })
 }
 
-func (v *verifiedObjectBackend) AbortMultipart(ctx context.Context, name, id string) error {
+func (v *verifiedObjects) AbortMultipart(ctx context.Context, name, id string) error {
 	return v.backend.AbortMultipart(ctx, name, id)
 }
 
-func (v *verifiedObjectBackend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
+func (v *verifiedObjects) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	return v.backend.ListMultipart(ctx, prefix, fn)
 }

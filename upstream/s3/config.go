@@ -18,8 +18,8 @@ type Config struct {
 	Endpoint string // https://HOST[:PORT], or http:// without TLS
 	Bucket   string // must exist, unless Create is set
 	Prefix   string // precedes every name; usually ends with "/"
-	Region   string // if empty, the store is asked for it
-	Class    string // storage class of new objects; empty selects the store's default
+	Region   string // if empty, the service is asked for it
+	Class    string // storage class of new objects; empty selects the service's default
 	CAFile   string // PEM file with the only authorities to trust; "": the authorities that the system trusts
 	Create   bool   // Open creates the bucket if it does not exist
 

@@ -30,7 +30,7 @@ func (s *Backend) do(ctx context.Context, try func() error) error {
 	return s.retry.Do(ctx, upstream.RetryAlways, func() error { return classify(ctx, try()) })
 }
 
-// noEffect reports whether the store has certainly not carried out the request.
+// noEffect reports whether the service has certainly not carried out the request.
 func noEffect(err error) bool {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {

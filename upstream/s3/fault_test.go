@@ -458,7 +458,7 @@ func TestTLS(t *testing.T) {
 }
 
 // Wrong lists and ranges of a server are noticed.
-func TestLyingStore(t *testing.T) {
+func TestLyingServer(t *testing.T) {
 	b, w := openWire(t, -1)
 	listing := func(keys ...string) func(int, *http.Request) (*http.Response, error) {
 		return func(_ int, r *http.Request) (*http.Response, error) {
@@ -505,7 +505,7 @@ func TestLyingStore(t *testing.T) {
 }
 
 // An answer that does not come from an S3 server, such as a login page, counts as an unavailable backend.
-func TestNoStore(t *testing.T) {
+func TestNoS3Server(t *testing.T) {
 	b, w := openWire(t, -1)
 	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 		page := "<html><p>Welcome & enjoy"

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/md5" // S3 stores compute ETags with MD5; it protects nothing
+	"crypto/md5" // S3 services compute ETags with MD5; it protects nothing
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -64,7 +64,7 @@ func (s *Backend) PutPart(ctx context.Context, name, id string, number int, body
 func (s *Backend) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
 	info, err := s.complete(ctx, name, id, parts, o)
 	if o.IfMatch != "" && errors.Is(err, upstream.ErrNotExist) {
-		if cond := s.condition(ctx, name, o); errors.Is(cond, upstream.ErrExists) { // the upload exists, but the object does not
+		if cond := s.checkConditions(ctx, name, o); errors.Is(cond, upstream.ErrExists) { // the upload exists, but the object does not
 			err = cond
 		}
 	}
@@ -109,7 +109,7 @@ func (s *Backend) complete(ctx context.Context, name, id string, parts []upstrea
 	return info, headErr
 }
 
-// joinedETag returns the ETag that an S3 store gives to an object of these parts. It returns "" if
+// joinedETag returns the ETag that an S3 service gives to an object of these parts. It returns "" if
 // their ETags are not MD5s.
 func joinedETag(parts []upstream.Part) string {
 	sum := md5.New()
@@ -209,7 +209,7 @@ func (s *Backend) putUnknown(ctx context.Context, name string, body io.Reader, o
 		return s.put(ctx, name, bytes.NewReader(next), int64(len(next)), o)
 	}
 	if err == nil {
-		err = s.condition(ctx, name, o) // avoids a useless upload; CompleteMultipart checks again
+		err = s.checkConditions(ctx, name, o) // avoids a useless upload; CompleteMultipart checks again
 	}
 	if err != nil {
 		return upstream.Info{}, err

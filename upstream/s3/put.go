@@ -47,7 +47,7 @@ func (s *Backend) put(ctx context.Context, name string, body io.Reader, size int
 	if src.summable() || size > 0 && s.locks(name) { // object lock requires a checksum
 		want = checksums
 	}
-	return s.retry.Put(ctx, s, name, src.r, func() (upstream.Info, error) {
+	return s.retry.Put(ctx, s, name, src.body, func() (upstream.Info, error) {
 		var done minio.UploadInfo
 		err := s.write(ctx, name, o, want, src.rewind != nil, func(use features) (err error) {
 			opts := s.writeOptions(name, o)
@@ -132,7 +132,7 @@ func setConditions(opts *minio.PutObjectOptions, o upstream.PutOptions, use feat
 
 // source is a body of known size. If it can be rewound, it can be sent several times.
 type source struct {
-	r      io.Reader
+	body   io.Reader
 	size   int64
 	rewind func() error // nil if the body can be read only once
 }
@@ -144,7 +144,7 @@ func newSource(body io.Reader, size int64) (*source, error) {
 		}
 		body = bytes.NewReader(nil)
 	}
-	return &source{r: body, size: size, rewind: upstream.Rewinder(body)}, nil
+	return &source{body: body, size: size, rewind: upstream.Rewinder(body)}, nil
 }
 
 // A body of up to maxSummed bytes is read twice: first for its checksum, then to send it. A body in memory is always
@@ -153,7 +153,7 @@ const maxSummed = 64 << 20
 
 // summable reports whether the body may be read twice.
 func (s *source) summable() bool {
-	_, memory := s.r.(interface{ Len() int })
+	_, memory := s.body.(interface{ Len() int })
 	return s.rewind != nil && (memory || s.size <= maxSummed)
 }
 
@@ -161,7 +161,7 @@ func (s *source) summable() bool {
 func (s *source) checksum(sum hash.Hash) (string, error) {
 	err := s.rewind()
 	if err == nil {
-		_, err = upstream.CopyBody(context.Background(), sum, s.r, s.size)
+		_, err = upstream.CopyBody(context.Background(), sum, s.body, s.size)
 	}
 	if err != nil {
 		return "", &bodyError{err}
@@ -176,7 +176,7 @@ func (s *source) send(fn func(io.Reader) error) error {
 			return &bodyError{err}
 		}
 	}
-	b := &sentBody{exact: upstream.ExactBody(s.r, s.size)}
+	b := &sentBody{exact: upstream.ExactBody(s.body, s.size)}
 	err := fn(b)
 	if own := b.stop(s.rewind != nil); own != nil && err != nil {
 		return &bodyError{own}
@@ -235,7 +235,7 @@ func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 	if err = errors.Join(err, err2, upstream.CheckMeta(o.Meta)); err != nil {
 		return upstream.Info{}, err
 	}
-	if err := s.condition(ctx, dst, o); err != nil {
+	if err := s.checkConditions(ctx, dst, o); err != nil {
 		return upstream.Info{}, err
 	}
 	info, err := s.Head(ctx, src)
@@ -266,8 +266,8 @@ func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 	return upstream.Info{Name: dst, Size: info.Size, ModTime: done.LastModified, ETag: unquote(done.ETag), Meta: o.Meta}, nil
 }
 
-// condition returns an error if the conditions of o do not hold.
-func (s *Backend) condition(ctx context.Context, name string, o upstream.PutOptions) error {
+// checkConditions returns an error if the conditions of o do not hold.
+func (s *Backend) checkConditions(ctx context.Context, name string, o upstream.PutOptions) error {
 	return o.CheckConditions(func() (upstream.Info, error) { return s.Head(ctx, name) })
 }
 

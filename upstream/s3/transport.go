@@ -23,7 +23,7 @@ const (
 	// A page of 1,000 names is shorter, even if each byte is escaped.
 	maxAnswer = 16 << 20
 
-	// minMoved is the number of bytes that must arrive within the time allowed. Otherwise, a store that sends single
+	// minMoved is the number of bytes that must arrive within the time allowed. Otherwise, a service that sends single
 	// bytes could keep its client busy for days.
 	minMoved = 4 << 10
 )
@@ -59,7 +59,7 @@ func newTransport(c Config) (*transport, error) {
 func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	timeout := t.timeout
 	if req.URL.Query().Has("uploadId") && req.Method == http.MethodPost || req.Header.Get("X-Amz-Copy-Source") != "" {
-		timeout *= 10 // the store joins or copies data before it answers
+		timeout *= 10 // the service joins or copies data before it answers
 	}
 	ctx, cancel := context.WithCancelCause(req.Context())
 	idle := func() { cancel(fmt.Errorf("%w: no progress for %v", upstream.ErrUnavailable, timeout)) }
@@ -80,7 +80,7 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 			return n, err
 		}}
 		if req.Header.Get("If-None-Match") != "" || req.Header.Get("If-Match") != "" {
-			// If the condition does not hold, a store may refuse and close the connection at once.
+			// If the condition does not hold, a service may refuse and close the connection at once.
 			// Without this header, the client would still be sending the body, and the connection
 			// would break before it reads the refusal.
 			req.Header.Set("Expect", "100-continue")

@@ -64,7 +64,7 @@ func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, repl
 	switch {
 	case !strings.HasPrefix(dst, repositories):
 		return b.folders.hold(ctx, again)
-	case len(b.c.Folders) == 0:
+	case len(b.config.Folders) == 0:
 		return again()
 	}
 	return err
@@ -75,7 +75,7 @@ func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, repl
 //
 // A cloud drive keeps its folders. It deletes a folder with all content, and its listing may lack new files.
 func (b *Backend) removeEmptyFolders(ctx context.Context, s *session, name string) {
-	if b.c.Drive || strings.HasPrefix(name, repositories) {
+	if b.config.Drive || strings.HasPrefix(name, repositories) {
 		return
 	}
 

@@ -49,11 +49,11 @@ func (b *Backend) connect(ctx context.Context) (*session, error) {
 			return s, nil
 		}
 	}
-	conn, err := b.c.Connect()
+	conn, err := b.config.Connect()
 	if err != nil {
 		return nil, err
 	}
-	s, err := newSession(ctx, conn, b.c.Drive)
+	s, err := newSession(ctx, conn, b.config.Drive)
 	if err != nil {
 		return nil, err
 	}
@@ -165,21 +165,21 @@ const (
 
 // file is a file that is being written.
 type file struct {
-	ctx    context.Context
-	s      *session
-	f      *sftp.File
-	buffer []byte
-	size   int64
+	ctx     context.Context
+	session *session
+	remote  *sftp.File
+	buffer  []byte
+	size    int64
 }
 
 func (s *session) create(ctx context.Context, path string) (*file, error) {
 	f, err := ask(ctx, s, func() (*sftp.File, error) { return s.Create(path) })
-	return &file{ctx: ctx, s: s, f: f, buffer: make([]byte, 0, maxPiece)}, err
+	return &file{ctx: ctx, session: s, remote: f, buffer: make([]byte, 0, maxPiece)}, err
 }
 
 func (f *file) Write(p []byte) (n int, err error) {
 	for n < len(p) {
-		full := int(f.s.piece.Load())
+		full := int(f.session.piece.Load())
 		room := min(len(p)-n, max(full-len(f.buffer), 0))
 		f.buffer = append(f.buffer, p[n:n+room]...)
 		if n += room; len(f.buffer) >= full {
@@ -195,8 +195,8 @@ func (f *file) flush() error {
 	data := f.buffer
 	f.buffer = nil // if ctx is done, the write below continues in the background and still reads data
 	began := time.Now()
-	err := call(f.ctx, f.s, func() error {
-		_, err := f.f.Write(data)
+	err := call(f.ctx, f.session, func() error {
+		_, err := f.remote.Write(data)
 		return err
 	})
 	if err == nil {
@@ -204,7 +204,7 @@ func (f *file) flush() error {
 		f.buffer = data[:0]
 	}
 	if took := time.Since(began); err == nil && len(data) >= minPiece {
-		f.s.piece.Store(min(max(int64(len(data))*int64(pieceTime)/int64(took+1), minPiece), maxPiece))
+		f.session.piece.Store(min(max(int64(len(data))*int64(pieceTime)/int64(took+1), minPiece), maxPiece))
 	}
 	return err
 }
@@ -214,16 +214,16 @@ func (f *file) finish() error {
 	if err := f.flush(); err != nil {
 		return err
 	}
-	return call(f.ctx, f.s, func() error {
-		if _, ok := f.s.HasExtension("fsync@openssh.com"); ok {
-			if err := f.f.Sync(); err != nil {
+	return call(f.ctx, f.session, func() error {
+		if _, ok := f.session.HasExtension("fsync@openssh.com"); ok {
+			if err := f.remote.Sync(); err != nil {
 				return err
 			}
 		}
-		if err := f.f.Close(); err != nil {
+		if err := f.remote.Close(); err != nil {
 			return err
 		}
-		stat, err := f.s.Stat(f.f.Name())
+		stat, err := f.session.Stat(f.remote.Name())
 		if err == nil && stat.Size() != f.size {
 			return fmt.Errorf("server stored %d of %d bytes: %w", stat.Size(), f.size, upstream.ErrDamaged)
 		}
@@ -234,16 +234,16 @@ func (f *file) finish() error {
 // abandon closes and removes a file that is not complete. It does not wait.
 func (f *file) abandon() {
 	go func() {
-		_ = f.f.Close()
-		_ = f.s.Remove(f.f.Name()) // if this fails, tidy removes the file later
+		_ = f.remote.Close()
+		_ = f.session.Remove(f.remote.Name()) // if this fails, tidy removes the file later
 	}()
 }
 
 // reader is a file that is being read.
 type reader struct {
 	ctx     context.Context
-	s       *session
-	f       *sftp.File
+	session *session
+	remote  *sftp.File
 	length  int64
 	modTime time.Time
 	content []byte // of a small file; otherwise nil
@@ -259,7 +259,7 @@ func (s *session) open(ctx context.Context, path string) (*reader, error) {
 		if err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
-		r := &reader{ctx: ctx, s: s, f: f, length: stat.Size(), modTime: stat.ModTime()}
+		r := &reader{ctx: ctx, session: s, remote: f, length: stat.Size(), modTime: stat.ModTime()}
 		if r.length <= 0 || r.length > minPiece {
 			return r, nil
 		}
@@ -280,9 +280,9 @@ func (r *reader) ReadAt(p []byte, off int64) (int, error) {
 		return bytes.NewReader(r.content).ReadAt(p, off)
 	}
 
-	data, err := ask(r.ctx, r.s, func() ([]byte, error) {
+	data, err := ask(r.ctx, r.session, func() ([]byte, error) {
 		data := make([]byte, len(p))
-		n, err := r.f.ReadAt(data, off)
+		n, err := r.remote.ReadAt(data, off)
 		return data[:n], err
 	})
 	return copy(p, data), err
@@ -290,6 +290,6 @@ func (r *reader) ReadAt(p []byte, off int64) (int, error) {
 
 // Close implements [io.Closer]. It does not wait for the server.
 func (r *reader) Close() error {
-	go func() { _ = r.f.Close() }() // was only read
+	go func() { _ = r.remote.Close() }() // was only read
 	return nil
 }

@@ -1,7 +1,7 @@
 // Package sftp stores objects on an SSH server or a cloud drive. It speaks SFTP over a pipe to the program ssh or
 // rclone.
 //
-// The files have the layout of a folder (package layout). A Bucket writes an object to
+// The files have the layout of a folder (package layout). A Backend writes an object to
 // a temporary file, flushes it, compares its length, and renames it. So a broken
 // connection never leaves a partial object.
 package sftp
@@ -51,9 +51,9 @@ type Config struct {
 }
 
 // Backend is an [upstream.Backend] in a folder of an SFTP server. SFTP has no conditional replacement, so Put checks
-// the conditions before it renames. This is atomic only among the conditional writes of one Bucket.
+// the conditions before it renames. This is atomic only among the conditional writes of one Backend.
 type Backend struct {
-	c Config
+	config Config
 
 	connecting chan struct{} // the lock of session: full while it is locked
 	session    *session      // nil before the first connection
@@ -63,33 +63,33 @@ type Backend struct {
 	swept   atomic.Int64    // when abandoned files were last removed, in Unix seconds
 }
 
-// New returns the bucket of c. It makes no request.
+// New returns the backend of c. It makes no request.
 func New(c Config) *Backend {
-	b := &Backend{c: c, connecting: make(chan struct{}, 1), folders: make(lock, 1)}
+	b := &Backend{config: c, connecting: make(chan struct{}, 1), folders: make(lock, 1)}
 	for i := range b.names {
 		b.names[i] = make(lock, 1)
 	}
 	return b
 }
 
-// Open checks that the folder exists and contains a bucket.
+// Open checks that the folder exists and contains a backend.
 func (b *Backend) Open(ctx context.Context) error {
-	return b.do(ctx, "opening", "", func(s *session) error { return b.mounted(ctx, s) })
+	return b.do(ctx, "opening", "", func(s *session) error { return b.checkMounted(ctx, s) })
 }
 
-// Create creates the folder and the files of an empty bucket, unless they exist.
+// Create creates the folder and the files of an empty backend, unless they exist.
 func (b *Backend) Create(ctx context.Context) error {
 	return b.do(ctx, "creating", "", func(s *session) error {
-		if err := b.mounted(ctx, s); !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, errConnection) {
+		if err := b.checkMounted(ctx, s); !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, errConnection) {
 			return err
 		}
-		return b.mark(ctx, s)
+		return b.writeMarker(ctx, s)
 	})
 }
 
-// mark creates the folders of a bucket, and then the marker.
-func (b *Backend) mark(ctx context.Context, s *session) error {
-	if err := b.createFolders(ctx, s, append([]string{layout.Tmp}, b.c.Folders...)); err != nil {
+// writeMarker creates the folders of a backend, and then the marker.
+func (b *Backend) writeMarker(ctx context.Context, s *session) error {
+	if err := b.createFolders(ctx, s, append([]string{layout.Tmp}, b.config.Folders...)); err != nil {
 		return err
 	}
 	fill := func(f *file) error {
@@ -104,7 +104,7 @@ func (b *Backend) mark(ctx context.Context, s *session) error {
 // CreateFolders creates more folders, if [Config].Folders is used. Otherwise it does nothing, because Put creates
 // folders.
 func (b *Backend) CreateFolders(ctx context.Context, names []string) error {
-	if len(b.c.Folders) == 0 {
+	if len(b.config.Folders) == 0 {
 		return nil
 	}
 	return b.do(ctx, "creating folders", "", func(s *session) error { return b.createFolders(ctx, s, names) })
@@ -146,26 +146,26 @@ func (b *Backend) createFolders(ctx context.Context, s *session, names []string)
 }
 
 // path returns the path of a file of the layout on the server.
-func (b *Backend) path(name string) string { return path.Join(cmp.Or(b.c.Path, "."), name) }
+func (b *Backend) path(name string) string { return path.Join(cmp.Or(b.config.Path, "."), name) }
 
-// mounted returns ErrUnavailable if the marker is missing. The folder may then be the mount point of a disk that is not
+// checkMounted returns ErrUnavailable if the marker is missing. The folder may then be the mount point of a disk that is not
 // mounted. If the folder is a copy without hidden files, mounted creates the marker again.
-func (b *Backend) mounted(ctx context.Context, s *session) error {
+func (b *Backend) checkMounted(ctx context.Context, s *session) error {
 	err := s.stat(ctx, b.path(layout.Marker))
 	if errors.Is(err, fs.ErrNotExist) {
-		if err = s.stat(ctx, b.path(layout.Profile)); err == nil && !b.c.ReadOnly {
-			_ = b.mark(ctx, s) // if this fails, the copy can still be read
+		if err = s.stat(ctx, b.path(layout.Profile)); err == nil && !b.config.ReadOnly {
+			_ = b.writeMarker(ctx, s) // if this fails, the copy can still be read
 		}
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("folder %s is not mounted, or was never set up: %w", b.c.Path, upstream.ErrUnavailable)
+		return fmt.Errorf("folder %s is not mounted, or was never set up: %w", b.config.Path, upstream.ErrUnavailable)
 	}
 	return err
 }
 
 // do calls fn with a connection, and describes its error. If the backend was unavailable, it repeats the call.
 func (b *Backend) do(ctx context.Context, verb, name string, fn func(*session) error) error {
-	return b.describeError(verb, name, b.c.Retry.Do(ctx, upstream.RetryAlways, func() error {
+	return b.describeError(verb, name, b.config.Retry.Do(ctx, upstream.RetryAlways, func() error {
 		s, err := b.connect(ctx)
 		if err != nil {
 			return err
@@ -179,9 +179,9 @@ func (b *Backend) describeError(verb, name string, err error) error {
 	case err == nil:
 		return nil
 	case name == "":
-		return fmt.Errorf("%s %s: %w", verb, b.c.Address, err)
+		return fmt.Errorf("%s %s: %w", verb, b.config.Address, err)
 	}
-	return fmt.Errorf("%s %q at %s: %w", verb, name, b.c.Address, err)
+	return fmt.Errorf("%s %q at %s: %w", verb, name, b.config.Address, err)
 }
 
 func (b *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
@@ -189,7 +189,7 @@ func (b *Backend) Put(ctx context.Context, name string, body io.Reader, size int
 		return upstream.Info{}, b.describeError("storing", name, err)
 	}
 	rewind := upstream.Rewinder(body)
-	info, err := b.c.Retry.Put(ctx, b, name, body, func() (info upstream.Info, err error) {
+	info, err := b.config.Retry.Put(ctx, b, name, body, func() (info upstream.Info, err error) {
 		s, err := b.connect(ctx)
 		if err = cmp.Or(upstream.CheckName(name), err); err != nil {
 			return info, err
@@ -288,14 +288,14 @@ func (b *Backend) rename(ctx context.Context, s *session, temp, dst string, repl
 
 // makeDir creates a folder of the layout, unless the disk is not mounted.
 func (b *Backend) makeDir(ctx context.Context, s *session, dir string) error {
-	if err := b.mounted(ctx, s); err != nil {
+	if err := b.checkMounted(ctx, s); err != nil {
 		return err
 	}
 	return s.mkdir(ctx, b.path(dir))
 }
 
 func (b *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	r, info, err := b.c.Retry.Get(ctx, off, n, func(off, n int64) (io.ReadCloser, upstream.Info, error) {
+	r, info, err := b.config.Retry.Get(ctx, off, n, func(off, n int64) (io.ReadCloser, upstream.Info, error) {
 		s, err := b.connect(ctx)
 		if err != nil {
 			return nil, upstream.Info{}, err
@@ -333,7 +333,7 @@ func (b *Backend) describe(ctx context.Context, s *session, name string) (upstre
 // again after rclone's listing has expired. Another process may have deleted or replaced the file since this listing.
 func (b *Backend) confirmFailure(ctx context.Context, fn func() error) error {
 	err := fn()
-	if !b.c.Drive || !isAnswer(err) || errors.Is(err, fs.ErrNotExist) {
+	if !b.config.Drive || !isAnswer(err) || errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 
@@ -361,7 +361,7 @@ func (b *Backend) open(ctx context.Context, s *session, name string) (f *reader,
 func (b *Backend) openOnce(ctx context.Context, s *session, name string) (*reader, upstream.Info, error) {
 	f, err := s.open(ctx, b.path(layout.Path(name)))
 	if errors.Is(err, fs.ErrNotExist) {
-		err = cmp.Or(b.mounted(ctx, s), upstream.ErrNotExist)
+		err = cmp.Or(b.checkMounted(ctx, s), upstream.ErrNotExist)
 	}
 	if err != nil {
 		return nil, upstream.Info{}, err
@@ -374,7 +374,7 @@ func (b *Backend) openOnce(ctx context.Context, s *session, name string) (*reade
 	return f, info, nil
 }
 
-func (b *Backend) ListsLate() bool { return b.c.Drive }
+func (b *Backend) ListsLate() bool { return b.config.Drive }
 
 func (b *Backend) Locker() upstream.Locker { return nil }
 
@@ -399,14 +399,14 @@ func (b *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 func (b *Backend) readDir(ctx context.Context, s *session, dir string) ([]fs.DirEntry, error) {
 	files, err := s.readDir(ctx, b.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, b.mounted(ctx, s)
+		return nil, b.checkMounted(ctx, s)
 	}
 	entries := make([]fs.DirEntry, 0, len(files))
 	for _, f := range files {
 		entries = append(entries, fs.FileInfoToDirEntry(f))
 	}
 	if err == nil && len(entries) == 0 { // this may be the mount point of a disk that is not mounted
-		err = b.mounted(ctx, s)
+		err = b.checkMounted(ctx, s)
 	}
 	return entries, err
 }
@@ -424,7 +424,7 @@ func (b *Backend) Delete(ctx context.Context, name string) error {
 			err := b.confirmFailure(ctx, func() error { return s.remove(ctx, b.path(layout.Path(name))) })
 			if errors.Is(err, fs.ErrNotExist) {
 				b.removeEmptyFolders(ctx, s, name)
-				return b.mounted(ctx, s)
+				return b.checkMounted(ctx, s)
 			}
 			if err != nil {
 				return err

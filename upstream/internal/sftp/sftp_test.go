@@ -29,7 +29,7 @@ func startServer(t *testing.T) *testssh.Server {
 	return s
 }
 
-// closed returns a bucket that is closed at the end of the test.
+// closed returns a backend that is closed at the end of the test.
 func closed(t *testing.T, c sftp.Config) *sftp.Backend {
 	b := sftp.New(c)
 	t.Cleanup(func() { b.Close() })

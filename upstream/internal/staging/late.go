@@ -15,13 +15,13 @@ import (
 	"coffer/upstream"
 )
 
-// lateness is how long a bucket that lists late may hide a new object. See [upstream.Backend].
+// lateness is how long a backend that lists late may hide a new object. See [upstream.Backend].
 const lateness = time.Hour
 
-// lateBackend wraps a bucket that lists late. rclone finds a file in the listing of its folder, so such a bucket may
+// lateBackend wraps a backend that lists late. rclone finds a file in the listing of its folder, so such a backend may
 // also deny that a new object exists. A caller would then take the object for lost, or for deleted.
 //
-// lateBucket remembers its recent writes, and returns [upstream.ErrHidden] for those that the bucket hides.
+// lateBackend remembers its recent writes, and returns [upstream.ErrHidden] for those that the backend hides.
 type lateBackend struct {
 	upstream.Backend
 
@@ -53,7 +53,7 @@ func (b *lateBackend) Head(ctx context.Context, name string) (upstream.Info, err
 	return info, b.doubtAbsence(name, err)
 }
 
-// Delete fails while the bucket hides the object. Otherwise, the deletion would succeed, and the object would appear
+// Delete fails while the backend hides the object. Otherwise, the deletion would succeed, and the object would appear
 // later.
 func (b *lateBackend) Delete(ctx context.Context, name string) error {
 	if !b.isRecent(name) {
@@ -107,7 +107,7 @@ func (b *lateBackend) remember(name string) error {
 	return os.Chtimes(b.file(name), now, now)
 }
 
-// sweep removes the records of writes that the bucket must show by now.
+// sweep removes the records of writes that the backend must show by now.
 func (b *lateBackend) sweep() error {
 	files, err := os.ReadDir(b.dir)
 	if err != nil {

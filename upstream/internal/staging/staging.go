@@ -1,11 +1,11 @@
-// Package staging makes an [upstream.ObjectBackend] of a bucket that cannot join parts or copy objects, such as an SSH
+// Package staging makes an [upstream.ObjectBackend] of a backend that cannot join parts or copy objects, such as an SSH
 // server or a cloud drive.
 //
-// A [Store] collects the parts of an upload in a local folder, and sends them as one object when the upload is
-// completed. It copies an object by reading and writing it. No write succeeds before the bucket has the whole object,
+// A [Backend] collects the parts of an upload in a local folder, and sends them as one object when the upload is
+// completed. It copies an object by reading and writing it. No write succeeds before the backend has the whole object,
 // so the loss of the local folder costs only unfinished uploads.
 //
-// The bucket must store metadata, and check the conditions of a write. All methods are safe for concurrent use.
+// The backend must store metadata, and check the conditions of a write. All methods are safe for concurrent use.
 package staging
 
 import (
@@ -25,7 +25,7 @@ import (
 // spareRoom is the number of bytes that parts leave free on the local disk, because other files need it, too.
 const spareRoom = 256 << 20
 
-// Backend is an [upstream.ObjectBackend] that keeps its objects in a bucket, and its unfinished uploads on the local disk.
+// Backend is an [upstream.ObjectBackend] that keeps its objects in a backend, and its unfinished uploads on the local disk.
 type Backend struct {
 	upstream.Backend
 
@@ -33,7 +33,7 @@ type Backend struct {
 	arriving atomic.Int64  // the size of all parts that are being written
 }
 
-// New returns a store for b. It creates the local folder dir when it needs it. Each bucket needs a folder of its own.
+// New returns a backend for b. It creates the local folder dir when it needs it. Each backend needs a folder of its own.
 func New(b upstream.Backend, dir string) *Backend {
 	if b.ListsLate() {
 		b = &lateBackend{Backend: b, dir: filepath.Join(dir, "recent")}
@@ -43,7 +43,7 @@ func New(b upstream.Backend, dir string) *Backend {
 	return &Backend{Backend: b, uploads: folder.NewLater(find)}
 }
 
-// Close closes the local folder and the bucket.
+// Close closes the local folder and the backend.
 func (s *Backend) Close() error { return errors.Join(s.uploads.Close(), s.Backend.Close()) }
 
 // Copy implements [upstream.ObjectBackend]. The content passes through this machine, but is not stored here.

@@ -35,7 +35,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// open returns a store for b, which is closed at the end of the test.
+// open returns a backend for b, which is closed at the end of the test.
 func open(t *testing.T, b upstream.Backend, dir string) *staging.Backend {
 	s := staging.New(b, dir)
 	t.Cleanup(func() { s.Close() })
@@ -49,7 +49,7 @@ func create(t *testing.T, c sftp.Config) *staging.Backend {
 	return open(t, b, t.TempDir())
 }
 
-// startSSH starts a server, and returns a function that creates a store in one of its folders.
+// startSSH starts a server, and returns a function that creates a backend in one of its folders.
 func startSSH(t *testing.T) func(t *testing.T, dir string) *staging.Backend {
 	server := testssh.Start(t)
 	t.Setenv("PATH", server.Path)
