@@ -78,13 +78,13 @@ func (c *Catalog) Remembered(ctx context.Context) []*Snapshot {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
 
-	for _, name := range c.Store.KeptNames("tombstones") {
+	for _, name := range c.Store.CachedNames("tombstones") {
 		// Without a request, nothing can be done about a damaged copy.
 		_, _ = c.loadTombstone(ctx, name)
 	}
 
 	var all []*Snapshot
-	for _, name := range c.Store.KeptNames("snapshots") {
+	for _, name := range c.Store.CachedNames("snapshots") {
 		s, err := c.snapshot(ctx, name)
 		if err == nil && !c.Store.Removed(name) {
 			all = append(all, s)
@@ -163,7 +163,7 @@ func (c *Catalog) Listing(ctx context.Context) (*Listing, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Store.KeepOnly("snapshots", slices.Concat(counting, l.Removed))
+	c.Store.TrimCache("snapshots", slices.Concat(counting, l.Removed))
 
 	if err := c.readSnapshots(ctx, l, counting); err != nil {
 		return nil, err

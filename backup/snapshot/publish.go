@@ -208,7 +208,7 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 	if err := c.Store.PutSealed(ctx, store.SnapshotDir+s.ID, sealed); err != nil {
 		return err
 	}
-	c.Store.Keep("snapshots", name, sealed)
+	c.Store.PutCached("snapshots", name, sealed)
 	return nil
 }
 

@@ -65,7 +65,7 @@ func (c *Catalog) WriteTombstone(ctx context.Context, names, replaces []pack.Nam
 		return err
 	}
 
-	c.Store.Keep("tombstones", name, sealed)
+	c.Store.PutCached("tombstones", name, sealed)
 	c.Store.MarkRemoved(tombstone.Names)
 	return nil
 }
@@ -105,7 +105,7 @@ func (c *Catalog) ReadTombstones(ctx context.Context) ([]*Tombstone, error) {
 
 	c.tombstones.read = known
 	for _, kind := range []string{"tombstones", "waited"} {
-		c.Store.KeepOnly(kind, slices.Collect(maps.Keys(listed)))
+		c.Store.TrimCache(kind, slices.Collect(maps.Keys(listed)))
 	}
 	return all, unreadable
 }
@@ -145,9 +145,9 @@ func (c *Catalog) writeTime(name pack.Name, info upstream.Info) time.Time {
 	}
 
 	// The age of a file in the cache measures each half.
-	_, inSecondHalf := c.Store.Kept("waited", name)
-	if !inSecondHalf && c.Store.KeptFor("tombstones", name) >= Waiting/2 {
-		c.Store.Keep("waited", name, nil)
+	_, inSecondHalf := c.Store.GetCached("waited", name)
+	if !inSecondHalf && c.Store.CachedFor("tombstones", name) >= Waiting/2 {
+		c.Store.PutCached("waited", name, nil)
 	}
-	return time.Now().Add(-Waiting/2 - c.Store.KeptFor("waited", name))
+	return time.Now().Add(-Waiting/2 - c.Store.CachedFor("waited", name))
 }

@@ -79,7 +79,7 @@ func (x *Memory) SawAny() (saw bool) {
 // Uncached reports whether this machine has written a backup to the repository that may be later than s, and that the
 // cache lacks. It makes no request.
 func (c *Catalog) Uncached(s *Snapshot) (lacks bool) {
-	cached := c.Store.KeptNames("snapshots")
+	cached := c.Store.CachedNames("snapshots")
 	c.view(func(m *machineState) {
 		lacks = slices.ContainsFunc(m.Seen, func(o SeenObject) bool {
 			return o.Needed && m.latestOrder(o).After(s.Order()) && !slices.Contains(cached, o.Name)

@@ -110,6 +110,6 @@ func (s *Store) Confirm(ctx context.Context) error {
 			delete(s.covered, w.name)
 		}
 	}
-	s.judge()
+	s.updateStates()
 	return nil
 }

@@ -120,14 +120,14 @@ func (s *Store) GetDoc(ctx context.Context, name string) (payload, sealed []byte
 // CachedDoc is like GetDoc, but uses the cache if possible, and adds the document to it.
 func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte, error) {
 	name, kind := dir+n.String(), path.Base(dir)
-	if sealed, ok := s.Kept(kind, n); ok {
+	if sealed, ok := s.GetCached(kind, n); ok {
 		if payload, err := s.OpenDoc(name, sealed); err == nil {
 			return payload, nil
 		}
 	}
 	payload, sealed, err := s.GetDoc(ctx, name)
 	if err == nil {
-		s.Keep(kind, n, sealed)
+		s.PutCached(kind, n, sealed)
 	}
 
 	// A cut may have interrupted this machine's write. No backup may rely on such an index object before it is mended.

@@ -106,7 +106,7 @@ func (s *Store) refresh(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		s.KeepOnly("index", names)
+		s.TrimCache("index", names)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		for n := range known {
@@ -116,7 +116,7 @@ func (s *Store) refresh(ctx context.Context) error {
 				delete(s.skimmed, n)
 			}
 		}
-		s.judge()
+		s.updateStates()
 		return nil
 	})
 }
@@ -177,7 +177,7 @@ func (s *Store) dropDeleted(ctx context.Context, listed map[pack.Name]upstream.I
 func (s *Store) renew() map[pack.Name]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if gone := s.judge(); s.table.Broken() || gone >= max(1000, s.table.Packs()/2) {
+	if gone := s.updateStates(); s.table.Broken() || gone >= max(1000, s.table.Packs()/2) {
 		s.losses++
 		s.table = s.newTable()
 		clear(s.covered)
@@ -240,9 +240,9 @@ func (s *Store) add(rec *pack.Manifest) int {
 	return n
 }
 
-// judge updates the states of all packs. It returns the number of packs that are neither in an index object nor
+// updateStates updates the states of all packs. It returns the number of packs that are neither in an index object nor
 // pending. The caller holds s.mu.
-func (s *Store) judge() (undescribed int) {
+func (s *Store) updateStates() (undescribed int) {
 	described := make([]bool, s.table.Packs())
 	for _, packs := range s.covered {
 		for _, n := range packs {
@@ -298,8 +298,8 @@ func (s *Store) FetchIndex(ctx context.Context, n pack.Name) ([]byte, error) {
 	return payload, err
 }
 
-// landed notes that a pack is durable. The next index object will describe it.
-func (s *Store) landed(rec *pack.Manifest) {
+// notePackStored notes that a pack is durable. The next index object will describe it.
+func (s *Store) notePackStored(rec *pack.Manifest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pending = append(s.pending, rec)
@@ -350,7 +350,7 @@ func (s *Store) PutIndex(ctx context.Context, x *pack.Index) (last pack.Name, se
 		s.cover(last, part)
 		s.written = append(s.written, written{IndexDir + last.String(), int64(len(sealed)), last})
 		s.mu.Unlock()
-		s.Keep("index", last, sealed)
+		s.PutCached("index", last, sealed)
 		sent += int64(len(sealed))
 	}
 	return last, sent, nil

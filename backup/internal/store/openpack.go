@@ -21,11 +21,11 @@ var sealRoom = int(seal.SealedSize(pack.MaxPlain) - pack.MaxPlain)
 // openPack is a pack to which segments are added. The pack can only be sealed when it is
 // complete, because its name depends on its content.
 type openPack struct {
-	record *pack.Manifest
-	size   int // bytes in the segments
-	chunks int // number of chunks in the segments
-	footer int // approximate size of the footer
-	out    *bytes.Buffer
+	manifest *pack.Manifest
+	size     int // bytes in the segments
+	chunks   int // number of chunks in the segments
+	footer   int // approximate size of the footer
+	out      *bytes.Buffer
 }
 
 // newPack begins a pack in a buffer, which may have contained another pack.
@@ -33,11 +33,11 @@ func (s *Store) newPack(out *bytes.Buffer) *openPack {
 	out.Reset()
 	out.Grow(sealRoom + pack.Padded(s.format.PackSize+1<<10))
 	out.Write(out.AvailableBuffer()[:sealRoom])
-	return &openPack{record: &pack.Manifest{}, out: out, footer: 64}
+	return &openPack{manifest: &pack.Manifest{}, out: out, footer: 64}
 }
 
-// room reports whether a segment fits. It always fits into an empty pack.
-func (p *openPack) room(most int, seg *pack.Segment, body int) bool {
+// fits reports whether a segment fits. It always fits into an empty pack.
+func (p *openPack) fits(most int, seg *pack.Segment, body int) bool {
 	return p.size == 0 || p.chunks+len(seg.Chunks) <= packChunks && p.size+p.footer+body+footerSize(seg) <= most
 }
 
@@ -49,16 +49,16 @@ func (p *openPack) add(seg pack.Segment, body []byte) {
 	p.size += len(body)
 	p.chunks += len(seg.Chunks)
 	p.footer += footerSize(&seg)
-	p.record.Segments = append(p.record.Segments, seg)
+	p.manifest.Segments = append(p.manifest.Segments, seg)
 }
 
 // seal completes and names the pack. Afterwards, its buffer contains the sealed object.
 func (p *openPack) seal(keys *seal.Keys) error {
-	p.out.Write(pack.AppendEnd(p.size, p.record))
+	p.out.Write(pack.AppendEnd(p.size, p.manifest))
 	plain := p.out.Bytes()[sealRoom:]
-	p.record.Name = pack.NewName(plain)
+	p.manifest.Name = pack.NewName(plain)
 	p.out.Reset()
-	w, err := seal.NewWriter(p.out, keys, seal.Options{Name: PackName(p.record.Name)})
+	w, err := seal.NewWriter(p.out, keys, seal.Options{Name: PackName(p.manifest.Name)})
 	if err == nil {
 		_, err = w.Write(plain)
 	}

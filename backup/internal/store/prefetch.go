@@ -62,7 +62,7 @@ func (s *Store) smallSegments(ctx context.Context, nodes []chunk.ID) (places []L
 			break
 		}
 		key := segmentKey{at.Name, at.Segment}
-		if seen[key] || s.reads.has(key) {
+		if seen[key] || s.segments.has(key) {
 			continue
 		}
 		seen[key] = true

@@ -23,8 +23,8 @@ const (
 
 // segmentKey names a segment of a pack.
 type segmentKey struct {
-	pack pack.Name
-	seg  int
+	pack    pack.Name
+	segment int
 }
 
 // segmentCache keeps recently used segments and open packs.
@@ -87,7 +87,7 @@ func (c *segmentCache) put(k segmentKey, data []byte) {
 // DropSegments frees the memory of recently read segments. A walk through all directories fills it with segments that
 // nobody needs again.
 func (s *Store) DropSegments() {
-	c := s.reads
+	c := s.segments
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.order.Init()
@@ -158,7 +158,7 @@ func (s *Store) source(name string, sealedSize int64) seal.Source {
 
 // object opens a pack for reading, and keeps it open for a while. size is its length before sealing.
 func (s *Store) object(ctx context.Context, n pack.Name, size uint32) (*seal.Object, error) {
-	c := s.reads
+	c := s.segments
 	c.mu.Lock()
 	o := c.objects[n]
 	c.mu.Unlock()
@@ -181,16 +181,16 @@ func (s *Store) object(ctx context.Context, n pack.Name, size uint32) (*seal.Obj
 
 // opened reports whether the cache contains this pack, already open.
 func (s *Store) opened(n pack.Name) bool {
-	s.reads.mu.Lock()
-	defer s.reads.mu.Unlock()
-	return s.reads.objects[n] != nil
+	s.segments.mu.Lock()
+	defer s.segments.mu.Unlock()
+	return s.segments.objects[n] != nil
 }
 
 // segment returns a segment, decompressed. If ahead is set, the same request also fetches the next segments of the
 // same kind (directories or file data) into the cache.
 func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, error) {
 	seg := l.Segment
-	if data, ok := s.reads.get(segmentKey{l.Name, seg}); ok {
+	if data, ok := s.segments.get(segmentKey{l.Name, seg}); ok {
 		return data, nil
 	}
 	p, err := s.Pack(l.Name)
@@ -201,7 +201,7 @@ func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, er
 	for plain := 0; ahead && end < len(p.Segments); end++ {
 		next := p.Segments[end]
 		plain += int(next.Plain) // the segments must stay in the cache until they are used
-		if next.Tree != p.Segments[seg].Tree || next.Off+next.Stored-from > aheadBytes || plain > cacheBytes/3 || s.reads.has(segmentKey{l.Name, end}) {
+		if next.Tree != p.Segments[seg].Tree || next.Off+next.Stored-from > aheadBytes || plain > cacheBytes/3 || s.segments.has(segmentKey{l.Name, end}) {
 			break
 		}
 	}
@@ -218,7 +218,7 @@ func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, er
 		if i == seg {
 			first = data
 		}
-		s.reads.put(segmentKey{p.Name, i}, data)
+		s.segments.put(segmentKey{p.Name, i}, data)
 	}
 	return first, nil
 }
@@ -228,7 +228,7 @@ func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, er
 func (s *Store) readPack(ctx context.Context, p table.Info, off int64, b []byte) error {
 	err := s.readPackOnce(ctx, p, off, b)
 	if errors.Is(err, report.ErrCorrupt) {
-		s.reads.forget(p.Name)
+		s.segments.forget(p.Name)
 		err = s.readPackOnce(ctx, p, off, b)
 	}
 	return err
@@ -283,14 +283,14 @@ func (s *Store) Chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, err
 		data, err = s.chunkAt(ctx, at, id, false)
 	}
 	if report.IsLost(err) {
-		return s.elsewhere(ctx, id, at.Name, err)
+		return s.chunkElsewhere(ctx, id, at.Name, err)
 	}
 	return data, err
 }
 
-// elsewhere returns a chunk that could not be read from a pack because of err. It tries every other pack that contains
+// chunkElsewhere returns a chunk that could not be read from a pack because of err. It tries every other pack that contains
 // the chunk. If the chunk is lost there, too, it returns err.
-func (s *Store) elsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, err error) ([]byte, error) {
+func (s *Store) chunkElsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, err error) ([]byte, error) {
 	for tried := []pack.Name{damaged}; ; {
 		if rerr := s.noteLoss(ctx, tried[len(tried)-1]); rerr != nil {
 			return nil, rerr

@@ -103,7 +103,7 @@ func (r *SegmentReader) ReadPack(ctx context.Context, s *Store, p table.Info, wa
 			continue
 		}
 		for bad := wants[done].Segment; done < len(wants) && stop == nil && (wants[done].Segment == bad || errors.Is(err, report.ErrNotExist)); {
-			give(s.elsewhere(ctx, wants[done].ID, p.Name, err))
+			give(s.chunkElsewhere(ctx, wants[done].ID, p.Name, err))
 		}
 		attempt = 0
 	}

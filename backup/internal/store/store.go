@@ -88,14 +88,14 @@ type Store struct {
 	whole   bool                    // Refresh was called, so nothing is skimmed any more. Protected by refreshing
 	skimmed map[pack.Name][]summary // the records of covered index objects that the table lacks. Protected by mu
 
-	doubted    time.Time     // the latest time given to Doubt; protected by refreshing
-	compared   bool          // ComparePacks has run since then; protected by refreshing
-	refreshing sync.Mutex    // one Refresh at a time
-	publishing sync.Mutex    // one index object at a time
-	confirming sync.Mutex    // one Confirm at a time
-	searching  sync.Mutex    // see noteLoss
-	reads      *segmentCache // recently read segments, with its own lock
-	nodes      local.Folder  // with its own lock
+	suspectedAt time.Time     // the latest time given to Doubt; protected by refreshing
+	compared    bool          // ComparePacks has run since then; protected by refreshing
+	refreshing  sync.Mutex    // one Refresh at a time
+	publishing  sync.Mutex    // one index object at a time
+	confirming  sync.Mutex    // one Confirm at a time
+	searching   sync.Mutex    // see noteLoss
+	segments    *segmentCache // recently read segments, with its own lock
+	nodes       local.Folder  // with its own lock
 }
 
 // Encoding is deterministic: equal values have equal encodings.
@@ -126,7 +126,7 @@ func Open(c Config) (_ *Store, err error) {
 		return nil, errors.New("backup: Config lacks Bucket or Keys")
 	}
 	s := &Store{backend: c.Backend, keys: c.Keys, cache: c.CacheDir, log: cmp.Or(c.Log, zap.NewNop()), format: cmp.Or(c.Format, DefaultFormat),
-		secret: c.Keys.DeriveShared("backup chunks v1"), reads: newSegmentCache(),
+		secret: c.Keys.DeriveShared("backup chunks v1"), segments: newSegmentCache(),
 		covered: make(map[pack.Name][]int), broken: make(map[pack.Name]error), lost: make(map[pack.Name]bool)}
 	s.torn = make(map[string]pack.Name)
 	s.skimmed = make(map[pack.Name][]summary)
@@ -210,9 +210,9 @@ func (s *Store) CacheFile(elem ...string) string {
 	return filepath.Join(append([]string{s.cache}, elem...)...)
 }
 
-// Keep adds a sealed object to the cache. It ignores errors, such as a full disk: the next run then
+// PutCached adds a sealed object to the cache. It ignores errors, such as a full disk: the next run then
 // fetches the object again.
-func (s *Store) Keep(kind string, n pack.Name, sealed []byte) {
+func (s *Store) PutCached(kind string, n pack.Name, sealed []byte) {
 	if s.cache == "" {
 		return
 	}
@@ -227,8 +227,8 @@ func (s *Store) Keep(kind string, n pack.Name, sealed []byte) {
 	}
 }
 
-// Kept returns a cached object.
-func (s *Store) Kept(kind string, n pack.Name) ([]byte, bool) {
+// GetCached returns a cached object.
+func (s *Store) GetCached(kind string, n pack.Name) ([]byte, bool) {
 	if s.cache == "" {
 		return nil, false
 	}
@@ -236,9 +236,9 @@ func (s *Store) Kept(kind string, n pack.Name) ([]byte, bool) {
 	return sealed, err == nil
 }
 
-// KeptFor returns how long an object has been in the cache. It is 0 if the object is not there, or if the clock was set
+// CachedFor returns how long an object has been in the cache. It is 0 if the object is not there, or if the clock was set
 // back.
-func (s *Store) KeptFor(kind string, n pack.Name) time.Duration {
+func (s *Store) CachedFor(kind string, n pack.Name) time.Duration {
 	info, err := os.Stat(s.CacheFile(kind, n.String()))
 	if err != nil {
 		return 0
@@ -246,8 +246,8 @@ func (s *Store) KeptFor(kind string, n pack.Name) time.Duration {
 	return max(time.Since(info.ModTime()), 0)
 }
 
-// KeptNames lists the cached objects of a kind.
-func (s *Store) KeptNames(kind string) (all []pack.Name) {
+// CachedNames lists the cached objects of a kind.
+func (s *Store) CachedNames(kind string) (all []pack.Name) {
 	if s.cache == "" {
 		return nil
 	}
@@ -260,8 +260,8 @@ func (s *Store) KeptNames(kind string) (all []pack.Name) {
 	return all
 }
 
-// KeepOnly removes all objects of a kind from the cache, except those in names.
-func (s *Store) KeepOnly(kind string, names []pack.Name) {
+// TrimCache removes all objects of a kind from the cache, except those in names.
+func (s *Store) TrimCache(kind string, names []pack.Name) {
 	if s.cache == "" {
 		return
 	}

@@ -96,7 +96,7 @@ func (s *Store) RepairForBackup(ctx context.Context) (written bool, err error) {
 		if object != IndexDir+n.String() {
 			return true
 		}
-		_, cached := s.Kept(path.Base(IndexDir), n)
+		_, cached := s.GetCached(path.Base(IndexDir), n)
 		return !cached
 	})
 }
@@ -121,8 +121,8 @@ func (s *Store) repairTorn(ctx context.Context, mayBreak func(object string, n p
 		}
 	}
 
-	for _, n := range s.KeptNames(writing) {
-		if s.KeptFor(writing, n) > longestWrite {
+	for _, n := range s.CachedNames(writing) {
+		if s.CachedFor(writing, n) > longestWrite {
 			_ = os.Remove(s.CacheFile(writing, n.String())) // the next call tries again
 		}
 	}
@@ -132,7 +132,7 @@ func (s *Store) repairTorn(ctx context.Context, mayBreak func(object string, n p
 // IntactCopy returns this machine's copy of a document, or nil if it has none that opens.
 func (s *Store) IntactCopy(dir string, n pack.Name) []byte {
 	for _, kind := range []string{path.Base(dir), writing} {
-		sealed, _ := s.Kept(kind, n)
+		sealed, _ := s.GetCached(kind, n)
 		if _, err := s.OpenDoc(dir+n.String(), sealed); err == nil {
 			return sealed
 		}
@@ -172,8 +172,8 @@ func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (men
 func (s *Store) SuspectLoss(t time.Time) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	if t.After(s.doubted) {
-		s.doubted = t
+	if t.After(s.suspectedAt) {
+		s.suspectedAt = t
 		s.compared = false
 	}
 }
@@ -283,6 +283,6 @@ func (s *Store) setAbsent(absent map[pack.Name]int64) (indexed int) {
 
 	// The map has contained all packs, and a map never shrinks.
 	s.absent = maps.Collect(maps.All(absent))
-	s.judge()
+	s.updateStates()
 	return len(absent)
 }

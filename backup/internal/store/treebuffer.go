@@ -15,12 +15,12 @@ const treePackSize = 8 << 20
 // give the segment to a worker as a [Job], because it may be a worker itself. If all workers waited for a free worker,
 // none would ever be free.
 type treeBuffer struct {
-	mu    sync.Mutex
-	z     *pack.Compressor
-	seg   pack.Segment // the segment that is being filled
-	raw   []byte
-	ready []treeSegment // compressed
-	bytes int           // in ready
+	mu         sync.Mutex
+	compressor *pack.Compressor
+	seg        pack.Segment // the segment that is being filled
+	raw        []byte
+	ready      []treeSegment // compressed
+	bytes      int           // in ready
 }
 
 type treeSegment struct {
@@ -37,7 +37,7 @@ func (w *Writer) Tree(id chunk.ID, node []byte) error {
 	t := &w.trees
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.raw) > 0 && len(t.raw)+len(node) > w.s.format.Segment {
+	if len(t.raw) > 0 && len(t.raw)+len(node) > w.store.format.Segment {
 		t.compress()
 		if t.bytes >= treePackSize {
 			if err := t.ship(w); err != nil {
@@ -57,7 +57,7 @@ func (t *treeBuffer) compress() {
 	}
 	seg := t.seg
 	seg.Tree = true
-	body, compressed := t.z.Compress(t.raw)
+	body, compressed := t.compressor.Compress(t.raw)
 	seg.Compressed, seg.Stored = compressed, uint32(len(body))
 	t.ready = append(t.ready, treeSegment{seg, append([]byte(nil), body...)})
 	t.bytes += len(body)
@@ -84,7 +84,7 @@ func (t *treeBuffer) flush(w *Writer) error {
 	defer t.mu.Unlock()
 	t.compress()
 	w.mu.Lock()
-	room := w.cur == nil || w.cur.size+t.bytes <= w.s.format.PackSize
+	room := w.current == nil || w.current.size+t.bytes <= w.store.format.PackSize
 	w.mu.Unlock()
 	if !room {
 		return t.ship(w)

@@ -66,7 +66,7 @@ func (j *Job) Size() int { return len(j.raw) }
 // core. They add segments to the open pack. Senders upload full packs. Submit blocks when too many jobs or packs are
 // in memory.
 type Writer struct {
-	s      *Store
+	store  *Store
 	except map[pack.Name]bool // packs whose chunks do not count as stored
 
 	jobs    chan *Job
@@ -77,13 +77,13 @@ type Writer struct {
 	ctx     context.Context // ends with the first error of a worker or sender
 	cancel  context.CancelCauseFunc
 
-	mu     sync.Mutex
-	claims map[chunk.ID]struct{} // chunks in packs that are not uploaded yet
-	cur    *openPack
-	trees  treeBuffer // has its own lock, which is taken before mu
+	mu      sync.Mutex
+	claims  map[chunk.ID]struct{} // chunks in packs that are not uploaded yet
+	current *openPack
+	trees   treeBuffer // has its own lock, which is taken before mu
 
-	working   idle // unfinished jobs
-	traveling idle // packs that are not durable yet
+	working   workCount // unfinished jobs
+	uploading workCount // packs that are not durable yet
 
 	added    atomic.Int64
 	uploaded atomic.Int64
@@ -95,9 +95,9 @@ func (s *Store) NewWriter(ctx context.Context) *Writer { return s.NewRewriter(ct
 
 // NewRewriter is like NewWriter, for a prune that is about to remove packs. It stores the chunks of these packs again.
 func (s *Store) NewRewriter(ctx context.Context, packs map[pack.Name]bool) *Writer {
-	w := &Writer{s: s, except: packs, claims: make(map[chunk.ID]struct{}), working: newIdle(), traveling: newIdle(),
+	w := &Writer{store: s, except: packs, claims: make(map[chunk.ID]struct{}), working: newWorkCount(), uploading: newWorkCount(),
 		jobs: make(chan *Job, s.Workers()), full: make(chan *openPack), free: make(chan *bytes.Buffer, uploads)}
-	w.trees.z = pack.NewCompressor()
+	w.trees.compressor = pack.NewCompressor()
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 	for range uploads {
 		w.free <- new(bytes.Buffer)
@@ -151,7 +151,7 @@ func (w *Writer) Flush() error {
 	if err := w.flush(); err != nil {
 		return err
 	}
-	if err := w.traveling.wait(w.ctx); err != nil {
+	if err := w.uploading.wait(w.ctx); err != nil {
 		return err
 	}
 	return w.publish(1, 0)
@@ -176,13 +176,13 @@ func (w *Writer) Finish() error {
 }
 
 func (w *Writer) work() error {
-	h := w.s.Hasher()
+	h := w.store.Hasher()
 	z := pack.NewCompressor()
 	for j := range w.jobs {
 		for _, p := range j.chunks {
 			*p.id = h.Sum(j.raw[p.off : p.off+p.len])
 		}
-		if err := w.keep(j, z); err != nil {
+		if err := w.storeJob(j, z); err != nil {
 			return err
 		}
 		for _, p := range j.chunks {
@@ -200,8 +200,8 @@ func (w *Writer) work() error {
 	return nil
 }
 
-// keep stores the new chunks of a job as one segment.
-func (w *Writer) keep(j *Job, z *pack.Compressor) error {
+// storeJob stores the new chunks of a job as one segment.
+func (w *Writer) storeJob(j *Job, z *pack.Compressor) error {
 	seg := pack.Segment{}
 	at := 0
 	for _, p := range j.chunks {
@@ -229,7 +229,7 @@ func (w *Writer) keep(j *Job, z *pack.Compressor) error {
 func (w *Writer) claim(id chunk.ID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if _, claimed := w.claims[id]; claimed || w.s.Has(id, w.except) {
+	if _, claimed := w.claims[id]; claimed || w.store.Has(id, w.except) {
 		return false
 	}
 	w.claims[id] = struct{}{}
@@ -241,13 +241,13 @@ func (w *Writer) append(seg pack.Segment, body []byte) error {
 	seg.Stored = uint32(len(body))
 	for {
 		w.mu.Lock()
-		p := w.cur
-		if p != nil && p.room(w.s.format.PackSize, &seg, len(body)) {
+		p := w.current
+		if p != nil && p.fits(w.store.format.PackSize, &seg, len(body)) {
 			p.add(seg, body)
 			w.mu.Unlock()
 			return nil
 		}
-		w.cur = nil
+		w.current = nil
 		w.mu.Unlock()
 		if p != nil {
 			if err := w.ship(p); err != nil {
@@ -268,11 +268,11 @@ func (w *Writer) open() error {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.cur != nil {
+	if w.current != nil {
 		w.free <- p.out
 		return nil
 	}
-	w.cur = p
+	w.current = p
 	return nil
 }
 
@@ -280,14 +280,14 @@ func (w *Writer) open() error {
 func (w *Writer) take() (*openPack, error) {
 	select {
 	case buf := <-w.free:
-		return w.s.newPack(buf), nil
+		return w.store.newPack(buf), nil
 	case <-w.ctx.Done():
 		return nil, context.Cause(w.ctx)
 	}
 }
 
 func (w *Writer) ship(p *openPack) error {
-	w.traveling.add(1)
+	w.uploading.add(1)
 	select {
 	case w.full <- p:
 		return nil
@@ -302,10 +302,10 @@ func (w *Writer) flush() error {
 		return err
 	}
 	w.mu.Lock()
-	p := w.cur
-	w.cur = nil
+	p := w.current
+	w.current = nil
 	w.mu.Unlock()
-	if p == nil || p.size == 0 && len(p.record.Segments) == 0 {
+	if p == nil || p.size == 0 && len(p.manifest.Segments) == 0 {
 		return nil
 	}
 	return w.ship(p)
@@ -313,26 +313,26 @@ func (w *Writer) flush() error {
 
 func (w *Writer) send() error {
 	for p := range w.full {
-		if err := p.seal(w.s.keys); err != nil {
+		if err := p.seal(w.store.keys); err != nil {
 			return err
 		}
-		if err := w.s.putPack(w.ctx, p.record.Name, p.out.Bytes()); err != nil {
+		if err := w.store.putPack(w.ctx, p.manifest.Name, p.out.Bytes()); err != nil {
 			return err
 		}
 		w.uploaded.Add(int64(p.out.Len()))
 		w.packs.Add(1)
-		w.landed(p.record)
+		w.notePackStored(p.manifest)
 		w.free <- p.out
 		if err := w.publish(indexPacks, indexChunks); err != nil {
 			return err
 		}
-		w.traveling.add(-1)
+		w.uploading.add(-1)
 	}
 	return nil
 }
 
-func (w *Writer) landed(r *pack.Manifest) {
-	w.s.landed(r)
+func (w *Writer) notePackStored(r *pack.Manifest) {
+	w.store.notePackStored(r)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for i := range r.Segments {
@@ -344,20 +344,20 @@ func (w *Writer) landed(r *pack.Manifest) {
 
 // publish writes an index object if at least this many packs or chunks are in no index object yet.
 func (w *Writer) publish(packs, chunks int) error {
-	n, err := w.s.publish(w.ctx, packs, chunks)
+	n, err := w.store.publish(w.ctx, packs, chunks)
 	w.uploaded.Add(n)
 	return err
 }
 
-// idle counts unfinished jobs or packs. Its method wait blocks until the count is 0.
-type idle struct {
+// workCount counts unfinished jobs or packs. Its method wait blocks until the count is 0.
+type workCount struct {
 	n    *atomic.Int64
 	none chan struct{}
 }
 
-func newIdle() idle { return idle{new(atomic.Int64), make(chan struct{}, 1)} }
+func newWorkCount() workCount { return workCount{new(atomic.Int64), make(chan struct{}, 1)} }
 
-func (i idle) add(n int64) {
+func (i workCount) add(n int64) {
 	if i.n.Add(n) == 0 {
 		select {
 		case i.none <- struct{}{}:
@@ -366,7 +366,7 @@ func (i idle) add(n int64) {
 	}
 }
 
-func (i idle) wait(ctx context.Context) error {
+func (i workCount) wait(ctx context.Context) error {
 	for i.n.Load() > 0 {
 		select {
 		case <-i.none:

@@ -214,7 +214,7 @@ func TestReadAheadFitsCache(t *testing.T) {
 		t.Fatal(err)
 	}
 	rec := onlyPack(t, s)
-	if _, err := s.Chunk(t.Context(), rec.Segments[0].Chunks[0].ID, true); err != nil || !s.reads.has(segmentKey{rec.Name, 1}) {
+	if _, err := s.Chunk(t.Context(), rec.Segments[0].Chunks[0].ID, true); err != nil || !s.segments.has(segmentKey{rec.Name, 1}) {
 		t.Errorf("the second segment is not in the cache: %v", err)
 	}
 }
