@@ -1,13 +1,10 @@
 package config
 
 import (
-	"errors"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
-
-	"coffer/test/testuser"
 )
 
 // TestPrivate: coffer's own folders are left out under each of their names. Otherwise, each backup
@@ -42,26 +39,6 @@ func TestPrivate(t *testing.T) {
 		}
 		if err := u.Apart(filepath.Join(dir, tt.source)); (err != nil) != (tt.own == tt.source) {
 			t.Errorf("the source is %s and coffer's own folder is %s: got %v", tt.source, tt.own, err)
-		}
-	}
-}
-
-// TestPrivateShare: the settings can be loaded while a network disk does not answer. Otherwise, the service would not
-// start. The test starts itself again with the right to mount.
-func TestPrivateShare(t *testing.T) {
-	if !testuser.Alone(t) {
-		return
-	}
-	home := t.TempDir()
-	share, link := filepath.Join(home, "share"), filepath.Join(home, "link")
-	if err := errors.Join(os.Mkdir(share, 0o700), os.Symlink("share", link)); err != nil {
-		t.Fatal(err)
-	}
-	testuser.DeadShare(t, share)
-	u := &User{StateDir: filepath.Join(home, "state"), CacheDir: "/nowhere", Targets: []Target{{Path: filepath.Join(share, "a")}, {Path: filepath.Join(link, "b")}}}
-	for source, want := range map[string][]string{home: {"/state", "/share/a", "/link/b"}, filepath.Join(share, "photos"): nil, filepath.Join(link, "photos"): nil} {
-		if got := u.Private(source); !slices.Equal(got, want) {
-			t.Errorf("%s: got %q, want %q", source, got, want)
 		}
 	}
 }

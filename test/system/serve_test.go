@@ -1,4 +1,4 @@
-package serve
+package system
 
 import (
 	"net"
@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"coffer/internal/serve"
 	"coffer/test/testuser"
 )
 
@@ -21,7 +22,7 @@ func TestLocal(t *testing.T) {
 	}
 	defer l.Close()
 	var refused atomic.Int32
-	go http.Serve(Local(l, func(net.Addr) { refused.Add(1) }), http.NotFoundHandler())
+	go http.Serve(serve.Local(l, func(net.Addr) { refused.Add(1) }), http.NotFoundHandler())
 	m := testuser.New(t)
 	m.Sh(`mount -t tmpfs run /run; ip link set lo up
 join() { # a machine, the interface that leads to it, their network, and the length of its prefix
