@@ -130,7 +130,8 @@ chaos-disks: .cache/guest/root.img ## pulled cables and power cuts at any write;
 	rm -r .cache/debian
 
 .PHONY: check
-check: tools check-fast cross ## vet, staticcheck, cross builds
+check: tools check-fast cross ## vet, staticcheck, cross builds, and the rules for imports, style and documents
+	go test -count=1 .
 
 .PHONY: check-fast
 check-fast:

@@ -1,110 +1,74 @@
 package coffer_test
 
 import (
+	"fmt"
 	"go/ast"
 	"go/format"
 	"go/parser"
 	"go/token"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
 	"coffer"
 )
 
-// mayImport is the import graph of docs/ARCHITECTURE.md. A package may import only the packages that are listed for it,
-// and those in internal. Packages in internal import no other packages of coffer, except in tests and in packages for
-// tests.
+// mayImport is the graph of the top-level folders in docs/ARCHITECTURE.md. Each program in cmd has a row of its own. A
+// folder may import itself, the root package, internal, and the listed folders or packages. The compiler guards the
+// parts in a folder's own internal.
 var mayImport = map[string][]string{
-	".":                         {},
-	"seal":                      {},
-	"upstream":                  {},
-	"test/buckettest":           {"upstream"},
-	"test/faulty":               {"upstream"},
-	"upstream/folder":           {"upstream", "upstream/layout"},
-	"internal/limit":            {},
-	"upstream/layout":           {"upstream"},
-	"upstream/retry":            {"upstream"},
-	"upstream/internal/sftp":    {"upstream", "upstream/layout", "internal/limit", "upstream/retry"},
-	"upstream/open":             {"upstream", "upstream/folder", "internal/limit", "upstream/retry", "upstream/s3", "upstream/internal/sftp", "upstream/share"},
-	"upstream/share":            {"upstream"},
-	"upstream/internal/staging": {"upstream", "upstream/folder"},
-	"upstream/s3":               {"upstream", "internal/limit", "upstream/retry"},
-	"ppss":                      {},
-	"raftstore":                 {},
-	"hsm":                       {},
-	"hsm/keystore":              {"hsm", "hsm/internal/tpm", "ppss"},
-	"hsm/internal/tpm":          {"hsm"},
-	"test/testtoken":            {"hsm/keystore"},
-	"vault/protocol":            {"ppss"},
-	"vault/internal/ledger":     {"vault/protocol"}, // never raftstore: Raft orders commands, it does not authorise them
-	"vault/internal/friends":    {"ppss", "vault/protocol"},
-	"vault/node":                {"raftstore", "vault/internal/friends", "vault/internal/ledger", "vault/protocol"},
-	"vault/client":              {"ppss", "vault/internal/friends", "vault/protocol"},
-	"test/testfiles":            {"backup/osfs", "backup/tree"},
-	"test/testvault":            {"ppss", "vault/client", "vault/node", "vault/protocol"},
-	"keyring":                   {"seal", "upstream", "vault/client"},
-	"backup":                    {"backup/browse", "backup/internal/chunk", "internal/ignore", "backup/loss", "backup/maintenance", "backup/osfs", "backup/report", "backup/internal/reread", "backup/restore", "backup/internal/scan", "backup/snapshot", "backup/internal/store", "backup/tree", "seal", "upstream", "upstream/retry"},
-	"backup/browse":             {"backup/internal/chunk", "backup/snapshot", "backup/internal/store", "backup/tree"},
-	"backup/loss":               {"backup/internal/chunk", "backup/osfs", "backup/report", "backup/snapshot", "backup/internal/store", "backup/tree"},
-	"backup/maintenance":        {"backup/internal/chunk", "backup/internal/pack", "backup/report", "backup/internal/scan", "backup/snapshot", "backup/internal/store", "backup/internal/table", "backup/tree", "seal", "upstream", "upstream/retry"},
-	"backup/snapshot":           {"backup/internal/chunk", "backup/internal/field", "backup/internal/pack", "backup/report", "backup/internal/store", "backup/tree", "seal", "upstream"},
-	"backup/transfer":           {"backup/internal/chunk", "backup/report", "internal/restic", "backup/internal/scan", "backup/snapshot", "backup/internal/store", "backup/tree", "upstream", "upstream/retry"},
-	"test/testbucket":           {"upstream"},
-	"backup/choose":             {"backup/browse", "backup/report", "backup/restore", "backup/snapshot", "backup/internal/store"},
-	"backup/internal/chunk":     {},
-	"backup/internal/field":     {},
-	"internal/ignore":           {},
-	"backup/internal/local":     {"backup/internal/chunk"},
-	"backup/internal/pack":      {"backup/internal/chunk", "backup/internal/field"},
-	"backup/osfs":               {"backup/tree"},
-	"backup/report":             {},
-	"internal/restic":           {},
-	"backup/internal/reread":    {},
-	"backup/restore":            {"internal/ignore", "backup/osfs", "backup/internal/pack", "backup/report", "backup/internal/store", "backup/internal/table", "backup/tree"},
-	"backup/internal/scan":      {"backup/internal/chunk", "internal/ignore", "backup/internal/local", "backup/osfs", "backup/report", "backup/internal/reread", "backup/internal/store", "backup/tree"},
-	"backup/internal/store":     {"backup/internal/chunk", "backup/internal/local", "backup/internal/pack", "backup/internal/table", "backup/tree", "seal", "upstream"},
-	"backup/internal/table":     {"backup/internal/chunk", "backup/internal/pack"},
-	"backup/tree":               {"backup/internal/chunk", "backup/internal/field"},
-	"proxy":                     {"proxy/internal/index", "proxy/objects", "proxy/internal/s3", "proxy/internal/sign", "seal", "upstream"},
-	"proxy/internal/index":      {"seal"},
-	"proxy/objects":             {"proxy/internal/index", "seal", "upstream"},
-	"proxy/internal/s3":         {},
-	"proxy/internal/sign":       {"proxy/internal/s3"},
-	"daemon":                    {".", "backup", "internal/ignore", "backup/osfs", "internal/notify", "internal/power", "daemon/internal/upkeep", "machine", "machine/apps", "upstream", "upstream/retry", "upstream/share"},
-	"internal/notify":           {},
-	"internal/power":            {},
-	"daemon/internal/upkeep":    {"backup", "backup/choose", "backup/maintenance", "backup/osfs", "backup/snapshot", "machine", "machine/apps", "upstream"},
-	"service/internal/web":      {"backup", "internal/ignore", "backup/loss", "backup/report", "daemon", "internal/notify", "machine", "machine/checkup", "machine/history", "machine/setup", "upstream", "upstream/retry"},
-	"machine":                   {".", "backup", "internal/ignore", "backup/loss", "backup/snapshot", "backup/transfer", "backup/tree", "keyring", "machine/apps", "machine/internal/bucket", "seal", "upstream", "upstream/folder", "internal/limit", "upstream/open", "upstream/s3", "upstream/share", "upstream/internal/staging"},
-	"machine/apps":              {"backup", "internal/ignore", "backup/osfs", "backup/tree"},
-	"machine/internal/bucket":   {"backup", "backup/internal/scan", "backup/tree", "upstream"},
-	"machine/checkup":           {"backup/loss", "backup/internal/reread", "backup/snapshot", "machine", "machine/apps", "machine/heirs", "machine/vault", "seal", "upstream"},
-	"machine/heirs":             {"keyring", "machine", "upstream"},
-	"machine/history":           {"backup", "backup/choose", "internal/ignore", "backup/loss", "backup/osfs", "backup/report", "backup/internal/scan", "backup/tree", "machine", "machine/apps", "machine/internal/bucket", "seal", "upstream"},
-	"machine/setup":             {"backup", "backup/choose", "backup/report", "backup/snapshot", "keyring", "machine", "machine/apps", "machine/history", "seal", "upstream", "upstream/open", "upstream/share"},
-	"machine/sheet":             {".", "keyring", "machine", "seal", "vault/client"},
-	"machine/vault":             {"keyring", "machine", "upstream", "vault/client", "vault/protocol"},
-	"appbackup":                 {"backup", "keyring", "seal", "upstream", "upstream/retry", "upstream/s3", "vault/client", "vault/protocol"},
-	"appbackup/mobile":          {"appbackup"},
-	"appbackup/example":         {"appbackup", "ppss", "vault/client", "vault/node", "vault/protocol"},
-	"configs":                   {},
-	"cmd/coffer":                {"cmd/internal/getkey", ".", "backup", "backup/choose", "internal/ignore", "backup/loss", "backup/maintenance", "backup/report", "internal/restic", "backup/transfer", "configs", "daemon", "internal/notify", "daemon/internal/upkeep", "keyring", "machine", "machine/apps", "machine/internal/bucket", "machine/checkup", "machine/heirs", "machine/history", "machine/setup", "machine/sheet", "machine/vault", "seal", "service", "upstream", "upstream/retry", "vault/client", "vault/protocol"},
-	"cmd/coffer-restore":        {"cmd/internal/getkey", "backup", "backup/choose", "backup/loss", "backup/osfs", "backup/report", "keyring", "seal", "upstream", "upstream/folder", "upstream/layout"},
-	"service":                   {".", "backup/loss", "backup/osfs", "daemon", "internal/notify", "internal/power", "service/internal/web", "keyring", "machine", "machine/checkup", "machine/history", "machine/sheet", "machine/vault", "proxy", "proxy/objects", "proxy/internal/sign", "seal", "upstream", "upstream/retry"},
-	"cmd/internal/getkey":       {"keyring", "seal", "vault/client"},
-	"cmd/coffer-vault":          {".", "hsm", "hsm/keystore", "vault/internal/friends", "vault/node", "vault/protocol"},
+	".":         {},
+	"internal":  {},
+	"seal":      {},
+	"upstream":  {},
+	"ppss":      {},
+	"raftstore": {},
+	"hsm":       {"ppss"},
+	"vault":     {"ppss", "raftstore"},
+	"keyring":   {"seal", "upstream", "vault/client"},
+	"backup":    {"seal", "upstream"},
+	"proxy":     {"seal", "upstream"},
+	"machine":   {"backup", "keyring", "seal", "upstream", "vault/client", "vault/protocol"},
+	"daemon":    {"backup", "machine", "upstream"},
+	"service":   {"backup", "daemon", "keyring", "machine", "proxy", "seal", "upstream"},
+
+	"appbackup":         {"backup", "keyring", "seal", "upstream", "vault/client", "vault/protocol"},
+	"appbackup/example": {"appbackup", "ppss", "vault"},
+
+	"cmd/internal":       {"keyring", "seal", "vault/client"},
+	"cmd/coffer-restore": {"backup", "cmd/internal", "keyring", "seal", "upstream"},
+	"cmd/coffer-vault":   {"hsm", "vault/node", "vault/protocol"},
+	"cmd/coffer": {
+		"backup", "cmd/internal", "daemon", "keyring", "machine", "seal", "service", "upstream",
+		"vault/client", "vault/protocol",
+	},
+}
+
+// mustNotImport has the rules within a folder. Each applies to a package and to those below it.
+var mustNotImport = map[string][]string{
+	// Raft orders commands. It does not authorise them.
+	"vault/internal":        {"coffer/raftstore"},
+	"vault/protocol":        {"coffer/raftstore", "coffer/vault"},
+	"vault/client":          {"coffer/raftstore", "coffer/vault/node", "coffer/vault/internal/ledger"},
+	"vault/internal/ledger": {"coffer/vault/internal/friends"},
+
+	// These parts of the S3 endpoint can lose data. They can be read and tested without HTTP.
+	"proxy/objects":        {"net/http", "coffer/proxy/internal/s3"},
+	"proxy/internal/index": {"net/http", "coffer/proxy/internal/s3"},
+
+	// The adapter for gomobile has no rules of its own.
+	"appbackup/mobile": {"coffer/backup", "coffer/keyring", "coffer/seal", "coffer/upstream", "coffer/vault"},
 }
 
 // homes lists the only packages that may import a large module. A name with a slash at the end includes all packages
 // below it.
 var homes = map[string][]string{
-	"github.com/minio/minio-go":       {"upstream/s3", "proxy/internal/s3", "machine/internal/bucket"},
+	"github.com/minio/minio-go":       {"upstream/s3", "proxy/internal/s3", "machine", "machine/internal/bucket"},
 	"github.com/pkg/sftp":             {"upstream/internal/sftp"},
 	"github.com/godbus":               {"internal/notify", "internal/power", "internal/udisks"},
 	"github.com/wneessen/go-mail":     {"internal/notify"},
@@ -114,7 +78,7 @@ var homes = map[string][]string{
 	"github.com/miekg/pkcs11":         {"hsm"},
 	"github.com/pelletier/go-toml":    {"internal/config"},
 	"github.com/spf13/cobra":          {"cmd/"},
-	"github.com/klauspost/compress":   {"backup/"},
+	"github.com/klauspost/compress":   {"backup/", "internal/restic"},
 	"github.com/zeebo/blake3":         {"backup/"},
 	"github.com/cloudflare/circl":     {"ppss"},
 	"filippo.io/nistec":               {"ppss", "hsm", "hsm/internal/tpm"},
@@ -132,53 +96,93 @@ var homes = map[string][]string{
 	"github.com/rogpeppe/go-internal": {"none"},
 	"pgregory.net/rapid":              {"none"},
 	"github.com/invopop/jsonschema":   {"none"},
-	"testing":                         {"internal/", "test/buckettest"}, // programs must not import it, because it registers flags
+	"testing":                         {"none"}, // it registers flags
 }
 
-// withoutHTTP are the packages of the S3 endpoint that can lose data. They must not import net/http, so that they can be
-// read and tested without it.
-var withoutHTTP = []string{"proxy/internal/index", "proxy/objects"}
+// goFile is a parsed file of the project.
+type goFile struct {
+	name      string // with slashes
+	source    []byte
+	positions *token.FileSet
+	syntax    *ast.File
+}
 
-// TestTree checks the import graph, formatting and package comments. It reads the
-// files itself, because "go test" would cache the result of "go list" or gofmt.
-func TestTree(t *testing.T) {
-	documented := make(map[string]bool)
-	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+func (f goFile) pkg() string  { return path.Dir(f.name) }
+func (f goFile) isTest() bool { return strings.HasSuffix(f.name, "_test.go") }
+
+// projectFiles returns the names of all files with an extension, except those of test data, tools and builds. The tests
+// read the files themselves, because "go test" would cache the result of "go list" or gofmt.
+func projectFiles(t *testing.T, extension string) (names []string) {
+	err := fs.WalkDir(os.DirFS("."), ".", func(name string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		if d.IsDir() && path != "." && (d.Name()[0] == '.' || d.Name() == "testdata" || path == "tools") {
-			return filepath.SkipDir
+
+		hidden := name != "." && strings.HasPrefix(entry.Name(), ".")
+		foreign := hidden || entry.Name() == "testdata" || within(name, "tools", "bin", "dist")
+		if entry.IsDir() && foreign {
+			return fs.SkipDir
 		}
-		if d.IsDir() || filepath.Ext(path) != ".go" {
-			return nil
+		if !entry.IsDir() && path.Ext(name) == extension {
+			names = append(names, name)
 		}
-		src, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		if out, err := format.Source(src); err != nil || string(out) != string(src) {
-			t.Errorf("%s: not formatted (%v)", path, err)
-		}
-		if strings.HasSuffix(path, "_test.go") {
-			return nil
-		}
-		fset := token.NewFileSet()
-		f, err := parser.ParseFile(fset, path, src, parser.ParseComments)
-		if err != nil {
-			return err
-		}
-		pkg := filepath.ToSlash(filepath.Dir(path))
-		documented[pkg] = documented[pkg] || f.Doc != nil
-		checkImports(t, pkg, path, f.Imports)
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(documented) < 2 {
-		t.Fatalf("only %d packages found: the search has a fault", len(documented))
+
+	if len(names) < 20 {
+		t.Fatalf("only %d %s files found: the search has a fault", len(names), extension)
 	}
+	return names
+}
+
+func readFile(t *testing.T, name string) []byte {
+	content, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return content
+}
+
+func parseGo(t *testing.T, name string, source []byte) goFile {
+	positions := token.NewFileSet()
+	syntax, err := parser.ParseFile(positions, name, source, parser.ParseComments|parser.SkipObjectResolution)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return goFile{name: name, source: source, positions: positions, syntax: syntax}
+}
+
+func goFiles(t *testing.T) (files []goFile) {
+	for _, name := range projectFiles(t, ".go") {
+		files = append(files, parseGo(t, name, readFile(t, name)))
+	}
+	return files
+}
+
+// TestTree checks imports, formatting and package comments.
+func TestTree(t *testing.T) {
+	documented := make(map[string]bool)
+	for _, file := range goFiles(t) {
+		formatted, err := format.Source(file.source)
+		if err != nil || string(formatted) != string(file.source) {
+			t.Errorf("%s: not formatted (%v)", file.name, err)
+		}
+
+		for _, spec := range file.syntax.Imports {
+			imported := strings.Trim(spec.Path.Value, `"`)
+			for _, fault := range importFaults(file.pkg(), file.isTest(), imported) {
+				t.Errorf("%s must not import %s: %s", file.name, imported, fault)
+			}
+		}
+
+		if !file.isTest() {
+			documented[file.pkg()] = documented[file.pkg()] || file.syntax.Doc != nil
+		}
+	}
+
 	for pkg, ok := range documented {
 		if !ok {
 			t.Errorf("%s: no package comment", pkg)
@@ -186,32 +190,85 @@ func TestTree(t *testing.T) {
 	}
 }
 
-func checkImports(t *testing.T, pkg, path string, imports []*ast.ImportSpec) {
-	inner := strings.HasPrefix(pkg, "internal/")
-	driver := pkg == "test/chaos" || pkg == "test/e2e" || pkg == "test/kernel" || strings.HasPrefix(pkg, "bench")
-	allowed, known := mayImport[pkg]
-	if !known && !inner && !driver {
-		t.Errorf("%s: %s has no row in mayImport", path, pkg)
+// importFaults returns the rules that a file in pkg breaks if it imports a package.
+func importFaults(pkg string, isTest bool, imported string) (faults []string) {
+	own, ours := strings.CutPrefix(imported, "coffer/")
+	if within(pkg, "internal") && ours && !within(own, "internal") {
+		return []string{"internal imports nothing above it, not even in tests"}
 	}
-	for _, spec := range imports {
-		to, _ := strconv.Unquote(spec.Path.Value)
-		for mod, home := range homes {
-			if strings.HasPrefix(to, mod) && !slices.ContainsFunc(home, func(h string) bool {
-				return pkg == h || strings.HasSuffix(h, "/") && strings.HasPrefix(pkg, h)
-			}) && !driver {
-				t.Errorf("%s: only %v may import %s", path, home, to)
-			}
+	if isTest || isForTests(pkg) {
+		return nil
+	}
+
+	for module, allowed := range homes {
+		isHome := func(home string) bool {
+			return pkg == home || (strings.HasSuffix(home, "/") && strings.HasPrefix(pkg, home))
 		}
-		if to == "net/http" && slices.Contains(withoutHTTP, pkg) {
-			t.Errorf("%s: %s must not import net/http", path, pkg)
+		if strings.HasPrefix(imported, module) && !slices.ContainsFunc(allowed, isHome) {
+			faults = append(faults, fmt.Sprintf("only %v may import it", allowed))
 		}
-		own, ours := strings.CutPrefix(to, "coffer/")
-		if to == "coffer" {
-			own, ours = ".", true
+	}
+	for importer, forbidden := range mustNotImport {
+		if within(pkg, importer) && within(imported, forbidden...) {
+			faults = append(faults, "mustNotImport forbids it")
 		}
-		engine := strings.HasPrefix(own, "backup/") && slices.Contains(allowed, "backup") // users of the engine see all its parts
-		if ours && !strings.HasPrefix(own, "internal/") && !slices.Contains(allowed, own) && !engine && !driver {
-			t.Errorf("%s: %s must not import %s", path, pkg, to)
+	}
+	if !ours {
+		return faults
+	}
+
+	row := rowOf(pkg)
+	allowed := rowOf(own) == row || within(own, "internal") || within(own, mayImport[row]...)
+	if !allowed || isForTests(own) {
+		faults = append(faults, "mayImport does not allow it for "+row)
+	}
+	return faults
+}
+
+// rowOf returns the name of the row in mayImport that applies to pkg.
+func rowOf(pkg string) string {
+	for dir := pkg; ; dir = path.Dir(dir) {
+		if _, found := mayImport[dir]; found || !strings.Contains(dir, "/") {
+			return dir
+		}
+	}
+}
+
+// within reports whether pkg is one of the folders, or is below one.
+func within(pkg string, folders ...string) bool {
+	return slices.ContainsFunc(folders, func(folder string) bool {
+		return pkg == folder || strings.HasPrefix(pkg, folder+"/")
+	})
+}
+
+// isForTests reports whether pkg is a test, a benchmark or a helper such as backuptest. These may import everything.
+func isForTests(pkg string) bool {
+	return within(pkg, "test", "bench") || strings.HasSuffix(pkg, "test")
+}
+
+func TestImportRules(t *testing.T) {
+	for _, tt := range []struct {
+		pkg, imported string
+		isTest, want  bool
+	}{
+		{pkg: "backup/loss", imported: "coffer/backup/internal/store", want: true},
+		{pkg: "daemon", imported: "coffer/machine/apps", want: true},
+		{pkg: "seal", imported: "coffer/internal/human", want: true},
+		{pkg: "seal", imported: "coffer/test/testfiles", isTest: true, want: true},
+		{pkg: "seal", imported: "coffer/test/testfiles"},
+		{pkg: "backup", imported: "coffer/backup/backuptest"},
+		{pkg: "backup", imported: "coffer/machine"},
+		{pkg: "newfolder", imported: "coffer/seal"},
+		{pkg: "keyring", imported: "coffer/vault/node"},
+		{pkg: "cmd/coffer-vault", imported: "coffer/backup"},
+		{pkg: "internal/config", imported: "coffer/test/testuser", isTest: true},
+		{pkg: "vault/internal/ledger", imported: "coffer/raftstore"},
+		{pkg: "proxy/objects", imported: "net/http"},
+		{pkg: "backup", imported: "github.com/pkg/sftp"},
+	} {
+		faults := importFaults(tt.pkg, tt.isTest, tt.imported)
+		if allowed := len(faults) == 0; allowed != tt.want {
+			t.Errorf("%+v: the faults are %q", tt, faults)
 		}
 	}
 }
