@@ -1,5 +1,5 @@
-// Package system tests those small tools in internal that need mounts or networks of their own. These tests use the
-// harness, which internal must not import.
+// Package system tests small tools in internal together with parts that internal must not import: the harness for
+// mounts and networks, or the real normalization of passwords.
 package system
 
 import (

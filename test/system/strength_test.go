@@ -1,4 +1,4 @@
-package strength
+package system
 
 import (
 	"errors"
@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/internal/strength"
 	"coffer/vault/client"
 )
 
@@ -16,12 +17,12 @@ func TestCheckPassword(t *testing.T) {
 		"iloveyou12", "letmeinletmein", "abcdefghij", "aaaaaaaaaaaaaaaaaaaa", "qwerty1234", "monkeymonkey", "19700101", "superman123",
 		"basketball", "administrator", "anna@example.org", "annalaptop", "ｐａｓｓｗｏｒｄ１２３", "ｑｗｅｒｔｙｕｉｏｐ", strings.Repeat("ab", 200),
 	} {
-		if err := Check(p, client.NormalizePassword, "anna", "laptop", "anna@example.org"); !errors.Is(err, ErrWeak) || strings.Contains(err.Error(), "qwerty") {
+		if err := strength.Check(p, client.NormalizePassword, "anna", "laptop", "anna@example.org"); !errors.Is(err, strength.ErrWeak) || strings.Contains(err.Error(), "qwerty") {
 			t.Errorf("%.30q: got %v", p, err)
 		}
 	}
 	for _, p := range []string{"correct-horse-and-a-stapler", "violet-umbrella-forty-two", "x7#Kq9!mZ2pL", "Straße über dem Fluß 7", "日本語のとても長いパスワード"} {
-		if err := Check(p, client.NormalizePassword, "anna"); err != nil {
+		if err := strength.Check(p, client.NormalizePassword, "anna"); err != nil {
 			t.Errorf("%q: %v", p, err)
 		}
 	}
@@ -30,7 +31,7 @@ func TestCheckPassword(t *testing.T) {
 // zxcvbn is slow for long passwords, so only a part of them is scored.
 func TestCheckPasswordIsQuick(t *testing.T) {
 	began := time.Now()
-	if err := Check(strings.Repeat("correct horse battery ", 45), client.NormalizePassword); err != nil {
+	if err := strength.Check(strings.Repeat("correct horse battery ", 45), client.NormalizePassword); err != nil {
 		t.Error(err)
 	}
 	if took := time.Since(began); took > 5*time.Second {
