@@ -19,8 +19,17 @@ import (
 )
 
 // A long run publishes its progress as checkpoints. For each checkpoint, reading pauses, and incomplete directories are
-// stored with the entries that are known so far. The scanner and the readers hold a read lock on run.gate while they
-// work, and release it while they wait for the source. A checkpoint locks run.gate, and so pauses them.
+// stored with the entries that are known so far.
+//
+// A checkpoint locks run.gate, and waits until the workers are idle. The scanner and the readers take a read lock for
+// each short step that changes what a checkpoint reads:
+//
+//   - The scanner opens a directory, notes an owner, stores an empty directory, or advances to the next entry.
+//   - A reader begins a file, passes chunks to the workers, or ends a task.
+//
+// They fill in an entry without the lock, because a checkpoint ignores it until the scanner has passed it and it is not
+// busy. No step waits for the source, so a checkpoint can begin although a network disk does not answer. No step calls
+// another step, and workers never take the lock: both would deadlock with a checkpoint.
 
 const (
 	checkpointEvery = 30 * time.Minute
@@ -28,8 +37,10 @@ const (
 	maxChanged      = 100_000 // number of changed paths that a run remembers; the next run finds the other changes
 )
 
-// opened and closed maintain the set of incomplete directories.
+// opened adds a directory to the incomplete ones, and so shows it to checkpoints.
 func (n *run) opened(d *dirNode) {
+	n.gate.RLock()
+	defer n.gate.RUnlock()
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if d.parent == nil {
@@ -38,6 +49,7 @@ func (n *run) opened(d *dirNode) {
 	n.unfinished[d] = struct{}{}
 }
 
+// closed removes a directory from the incomplete ones.
 func (n *run) closed(d *dirNode) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

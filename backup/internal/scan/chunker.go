@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"sync"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
@@ -23,6 +24,7 @@ const pieceSize = 64 << 10
 // not safe for concurrent use.
 type chunker struct {
 	w      *store.Writer
+	gate   *sync.RWMutex // see run.gate
 	cut    *chunk.Cutter
 	window []byte
 	full   int           // size of a full segment, in bytes
@@ -30,10 +32,10 @@ type chunker struct {
 	small  [2]*store.Job // segments of small files: compressible and not compressible
 }
 
-func newChunker(st *store.Store, w *store.Writer) *chunker {
+func newChunker(st *store.Store, w *store.Writer, gate *sync.RWMutex) *chunker {
 	cut := st.Cutter()
 	piece := min(cmp.Or(st.Piece(), pieceSize), cut.Params().Max)
-	return &chunker{w: w, cut: cut, window: make([]byte, cut.Params().Max*3/2), full: st.Segment(), piece: piece}
+	return &chunker{w: w, gate: gate, cut: cut, window: make([]byte, cut.Params().Max*3/2), full: st.Segment(), piece: piece}
 }
 
 // chunkIDs collects the ids of a file's chunks in their order.
@@ -111,6 +113,9 @@ func fill(src io.Reader, b []byte) (n int, err error) {
 // keep gives a chunk to the workers. If small is true, the chunk shares its segment with others.
 func (c *chunker) keep(data []byte, small bool, ids chunkIDs) error {
 	flat := chunk.Flat(data)
+
+	c.gate.RLock()
+	defer c.gate.RUnlock()
 	if !small {
 		j := store.NewJob(flat)
 		j.Add(data, ids.next(data), ids)
@@ -132,7 +137,7 @@ func (c *chunker) keep(data []byte, small bool, ids chunkIDs) error {
 	return nil
 }
 
-// flush submits the segments of small files, although they are not full.
+// flush submits the segments of small files, although they are not full. In a run, the caller holds the gate.
 func (c *chunker) flush() error {
 	return errors.Join(c.submit(&c.small[0]), c.submit(&c.small[1]))
 }

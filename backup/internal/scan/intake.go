@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
@@ -21,7 +22,7 @@ type Intake struct {
 // NewIntake starts an Intake.
 func NewIntake(ctx context.Context, st *store.Store) *Intake {
 	w := st.NewWriter(ctx)
-	return &Intake{w, st, newChunker(st, w)}
+	return &Intake{w, st, newChunker(st, w, new(sync.RWMutex))}
 }
 
 // knownIDs computes the ids of a file's chunks itself, because an import needs them before the workers have computed

@@ -77,8 +77,6 @@ func (c *content) lead(l *link) {
 
 // await waits until the first name has been read, and reports whether the other names can use its content.
 func (r *reader) await(l *link) bool {
-	r.gate.RUnlock()
-	defer r.gate.RLock()
 	select {
 	case <-l.read:
 		return l.sound

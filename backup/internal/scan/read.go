@@ -27,7 +27,7 @@ const (
 type reader struct {
 	*run
 	chunker *chunker
-	at      *content // the file that is being read, or nil
+	at      *content // the file that is being read, or nil; changes only under the gate
 }
 
 // loop reads files. After an error, it reads no more files, but still releases their directories.
@@ -35,24 +35,40 @@ func (r *reader) loop(tasks <-chan task) error {
 	var err error
 	for t := range tasks {
 		if err == nil {
-			r.current.Store(t.n)
-			r.gate.RLock()
-			if t.slot == seen {
-				err = t.n.childDone()
-			} else {
-				err = r.file(t)
-			}
-			r.at = nil
-			r.gate.RUnlock()
+			err = r.do(t)
 		}
 		t.n.release()
 	}
-	if err == nil {
-		r.gate.RLock()
-		defer r.gate.RUnlock()
-		err = r.chunker.flush()
+	if err != nil {
+		return err
 	}
-	return err
+	return r.endTask(r.chunker.flush)
+}
+
+// do reads the file of a task, or tells its directory that the scanner has seen all entries.
+func (r *reader) do(t task) error {
+	r.current.Store(t.n)
+	if t.slot == seen {
+		return r.endTask(t.n.childDone)
+	}
+	return r.file(t)
+}
+
+// beginFile returns an empty content for the file of t. From now on, checkpoints save its chunks.
+func (r *reader) beginFile(t task) *content {
+	r.gate.RLock()
+	defer r.gate.RUnlock()
+	r.at = newContent(t)
+	return r.at
+}
+
+// endTask calls complete, which may complete files and directories. A checkpoint sees all its changes or none.
+// complete must not wait for the source.
+func (r *reader) endTask(complete func() error) error {
+	r.gate.RLock()
+	defer r.gate.RUnlock()
+	r.at = nil
+	return complete()
 }
 
 // file reads one file. If the file changes meanwhile, it tries again.
@@ -65,7 +81,7 @@ func (r *reader) file(t task) error {
 	if first {
 		defer close(link.read)
 	} else if link != nil && r.await(link) {
-		return r.follow(link, t)
+		return r.endTask(func() error { return r.follow(link, t) })
 	}
 
 	for attempt := 1; ; attempt++ {
@@ -80,7 +96,7 @@ func (r *reader) file(t task) error {
 			if first {
 				r.at.lead(link)
 			}
-			return r.at.ChunkDone()
+			return r.endTask(r.at.ChunkDone)
 		}
 	}
 }
@@ -102,8 +118,7 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 	if before.Type != tree.File {
 		return false, errors.New("is not a regular file any more")
 	}
-	r.at = newContent(t)
-	size, err := r.content(r.at, f, before.Size, math.MaxInt64)
+	size, err := r.content(r.beginFile(t), f, before.Size, math.MaxInt64)
 	if err == nil {
 		err = f.Stat(&after)
 	}
@@ -166,7 +181,7 @@ func (r *reader) unreadable(t task, err error) error {
 		r.changedFiles.Add(-1)
 	}
 	r.allFiles.Add(-1)
-	return t.n.done(t.slot)
+	return r.endTask(func() error { return t.n.done(t.slot) })
 }
 
 // fileReader counts the bytes that it reads, and stops when the run ends.

@@ -131,7 +131,7 @@ type run struct {
 	late   chan lateCall
 	silent map[string]int // see [silentPaths]
 
-	gate       sync.RWMutex // the scanner and the readers hold a read lock while they work; a checkpoint locks it
+	gate       sync.RWMutex // pauses the scanner and the readers for a checkpoint; see checkpoint.go
 	readers    []*reader
 	mu         sync.Mutex // protects the fields up to the empty line
 	aclUsers   map[uint32]struct{}
@@ -217,15 +217,13 @@ func (n *run) store() (*dirNode, error) {
 	tasks := make(chan task, 256)
 	var readers sync.WaitGroup
 	for range max(2, n.st.Workers()) {
-		r := &reader{run: n, chunker: newChunker(n.st, n.w)}
+		r := &reader{run: n, chunker: newChunker(n.st, n.w, &n.gate)}
 		n.readers = append(n.readers, r)
 		readers.Go(func() { n.w.Fail(r.loop(tasks)) })
 	}
 	end := n.checkpoints()
 	sc := &scanner{run: n, tasks: tasks, ids: make(map[uint64]uint64)}
-	n.gate.RLock()
 	top, err := sc.scan(n.o.Parent)
-	n.gate.RUnlock()
 	n.counted.Store(true)
 	n.w.Fail(err)
 	close(tasks)
@@ -242,6 +240,8 @@ func (n *run) store() (*dirNode, error) {
 
 // owner remembers an owner, because the snapshot contains the names of owners.
 func (n *run) owner(e *tree.Entry) {
+	n.gate.RLock()
+	defer n.gate.RUnlock()
 	n.uids[e.UID] = struct{}{}
 	n.gids[e.GID] = struct{}{}
 }

@@ -33,7 +33,7 @@ type logHolder interface {
 }
 
 func (n *dirNode) onDisk() bool {
-	d, _ := n.dir.(gatedDir)
+	d, _ := n.dir.(watchedDir)
 	_, ok := d.source.(logHolder)
 	return ok
 }
@@ -216,7 +216,7 @@ func (r *reader) database(t task) error {
 			r.log.Busy(report.Busy{Path: path})
 		}
 		if c.sound || force {
-			return r.accept(t, c)
+			return r.endTask(func() error { return r.accept(t, c) })
 		}
 		r.sleep(time.Duration(attempt) * racy)
 	}
@@ -228,16 +228,16 @@ func (r *reader) database(t task) error {
 		}
 	}
 	r.log.Busy(busy)
-	t.n.logs.Store(e.Name, logs)
-	r.allBytes.Add(t.old.Size - e.Size)
-	*e = *t.old
-	return r.finish(t.n, t.slot)
+	return r.endTask(func() error {
+		t.n.logs.Store(e.Name, logs)
+		r.allBytes.Add(t.old.Size - e.Size)
+		*e = *t.old
+		return r.finish(t.n, t.slot)
+	})
 }
 
-// sleep waits without the gate.
+// sleep waits for d, or until the run ends.
 func (r *reader) sleep(d time.Duration) {
-	r.gate.RUnlock()
-	defer r.gate.RLock()
 	select {
 	case <-time.After(d):
 	case <-r.ctx.Done():
@@ -254,7 +254,7 @@ type dbCopy struct {
 // copyDatabase reads the files of a database once. Unless force is true, it stops when the copy cannot be sound any
 // more. The lock is no part of the proof. It only makes success likely.
 func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
-	name, dir := t.n.entries[t.slot].Name, t.n.dir.(gatedDir)
+	name, dir := t.n.entries[t.slot].Name, t.n.dir.(watchedDir)
 	if lock {
 		var release func()
 		dir.ask(name, func() { release = dir.source.(logHolder).HoldLog(name) })
@@ -283,8 +283,7 @@ func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
 		if e.Type == 0 || (mayReuse && r.unchanged(e, t.old)) {
 			continue
 		}
-		e.Name, c.content[i] = name+dbFiles[i], newContent(t)
-		r.at = c.content[i]
+		e.Name, c.content[i] = name+dbFiles[i], r.beginFile(t)
 		if err := r.readPart(e, dbFiles[i]); i > 0 && errors.Is(err, fs.ErrNotExist) {
 			c.sound, c.content[i] = false, nil
 		} else if err == errAttached {
@@ -338,7 +337,7 @@ func hasAt(f tree.SourceFile, off int64, want []byte) bool {
 	return err == nil && bytes.Equal(got, want)
 }
 
-// accept replaces the entries of a database. It holds the gate all the time, so a checkpoint sees all of them or none.
+// accept replaces the entries of a database. The caller holds the gate, so a checkpoint sees all of them or none.
 func (r *reader) accept(t task, c *dbCopy) (err error) {
 	e := &t.n.entries[t.slot]
 	logs := make([]tree.Entry, 0, len(dbFiles)) // never moves in memory

@@ -22,8 +22,8 @@ type diskDir interface {
 }
 
 func diskOf(dir tree.SourceDir) (disk diskDir, ok bool) {
-	gated, _ := dir.(gatedDir)
-	disk, ok = gated.source.(diskDir)
+	watched, _ := dir.(watchedDir)
+	disk, ok = watched.source.(diskDir)
 	return disk, ok
 }
 

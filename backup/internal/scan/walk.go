@@ -64,7 +64,7 @@ type dirNode struct {
 }
 
 // release closes the directory after its last use. The top stays open until the run ends, because it
-// may be needed to reach other directories. The caller does not hold the gate, because closing may block.
+// may be needed to reach other directories. Closing may block, so the caller must not hold the gate.
 func (n *dirNode) release() {
 	if n.users.Add(-1) == 0 && n.parent != nil {
 		n.run.watch(func() string { return n.path }, func() { n.dir.Close() })
@@ -86,6 +86,13 @@ func (n *dirNode) done(slot int) error {
 	return n.childDone()
 }
 
+// advance shows the entries up to slot to checkpoints, except those that are busy.
+func (n *dirNode) advance(slot int) {
+	n.run.gate.RLock()
+	defer n.run.gate.RUnlock()
+	n.reached = slot + 1
+}
+
 func (n *dirNode) self() *tree.Entry {
 	if n.parent == nil {
 		return &n.top
@@ -99,7 +106,7 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 	if err := s.open(top); err != nil {
 		return nil, err
 	}
-	top.dir = gatedDir{top.dir, s.run, top.path}
+	top.dir = watchedDir{top.dir, s.run, top.path}
 	err := top.dir.Stat("", &top.top)
 	if err == nil && top.only == "" {
 		err = s.mounted(top, prev)
@@ -180,6 +187,8 @@ func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 	if errors.Is(err, errTarget) || vanished {
 		*self = tree.Entry{}
 		s.dirs.Add(-1)
+
+		// This needs no gate: the scanner has not passed the slot, so it cannot complete the parent either.
 		return false, n.parent.done(n.slot)
 	}
 	if err != nil || n.lost {
@@ -209,7 +218,7 @@ func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 		if err := s.entry(n, i, name, old, described(i)); err != nil {
 			return false, err
 		}
-		n.reached = i + 1
+		n.advance(i)
 	}
 	return true, nil
 }
@@ -249,13 +258,11 @@ func (n *run) newlyLeftOut(path string, previous []tree.Entry) {
 func (s *scanner) statAhead(n *dirNode) (wait func(slot int) error) {
 	const atOnce, block = 8, 32
 	source := n.dir
-	if d, ok := source.(gatedDir); ok {
-		source = d.source // the goroutines below do not hold the gate
+	if d, ok := source.(watchedDir); ok {
+		source = d.source // statBlock watches a whole block of calls
 	}
 	errs := make([]error, len(n.names))
 	if len(errs) <= block { // starting a goroutine would take longer
-		s.gate.RUnlock()
-		defer s.gate.RLock()
 		s.statBlock(n, source, errs, 0, len(errs))
 		return func(slot int) error { return errs[slot] }
 	}
@@ -276,8 +283,6 @@ func (s *scanner) statAhead(n *dirNode) (wait func(slot int) error) {
 	}
 	return func(slot int) error {
 		if slot%block == 0 {
-			s.gate.RUnlock()
-			defer s.gate.RLock()
 			<-done[slot/block]
 		}
 		return errs[slot]
@@ -440,6 +445,8 @@ func (s *scanner) enter(n, child *dirNode, dir tree.SourceDir, old *tree.Entry) 
 
 // empty stores a directory without its content.
 func (s *scanner) empty(n *dirNode, e *tree.Entry) (err error) {
+	s.gate.RLock()
+	defer s.gate.RUnlock()
 	e.Subtree, err = tree.Encode(nil, s.storeNode)
 	return err
 }
@@ -479,8 +486,6 @@ func reuse(e, old *tree.Entry) {
 
 // give gives a task to the readers. They release the directory.
 func (s *scanner) give(t task) error {
-	s.gate.RUnlock() // the readers need the gate to take the task
-	defer s.gate.RLock()
 	select {
 	case s.tasks <- t:
 		return nil

@@ -6,18 +6,15 @@ import (
 	"coffer/backup/tree"
 )
 
-// gatedDir is a directory of the source. Its callers hold a read lock on run.gate. gatedDir releases this lock while it
-// waits for the source. So a checkpoint can begin although a network disk does not answer.
-type gatedDir struct {
+// watchedDir is a directory of the source. If a call does not return, it tells the run; see [run.watch].
+type watchedDir struct {
 	source tree.SourceDir
 	run    *run
 	path   string
 }
 
 // ask calls fn, which waits for the source. name is the entry that fn reads, or "" for the directory itself.
-func (d gatedDir) ask(name string, fn func()) {
-	d.run.gate.RUnlock()
-	defer d.run.gate.RLock()
+func (d watchedDir) ask(name string, fn func()) {
 	d.run.watch(func() string {
 		if name == "" {
 			return d.path
@@ -26,67 +23,67 @@ func (d gatedDir) ask(name string, fn func()) {
 	}, fn)
 }
 
-func (d gatedDir) Names() (names []string, err error) {
+func (d watchedDir) Names() (names []string, err error) {
 	d.ask("", func() { names, err = d.source.Names() })
 	return names, err
 }
 
-func (d gatedDir) Stat(name string, e *tree.Entry) (err error) {
+func (d watchedDir) Stat(name string, e *tree.Entry) (err error) {
 	d.ask(name, func() { err = d.source.Stat(name, e) })
 	return err
 }
 
-func (d gatedDir) Details(name string, e *tree.Entry) (err error) {
+func (d watchedDir) Details(name string, e *tree.Entry) (err error) {
 	d.ask(name, func() { err = d.source.Details(name, e) })
 	return cmp.Or(err, e.FitXattrs())
 }
 
-func (d gatedDir) Dir(name string) (sub tree.SourceDir, err error) {
+func (d watchedDir) Dir(name string) (sub tree.SourceDir, err error) {
 	d.ask(name, func() { sub, err = d.source.Dir(name) })
-	return gatedDir{sub, d.run, tree.Join(d.path, name)}, err
+	return watchedDir{sub, d.run, tree.Join(d.path, name)}, err
 }
 
-func (d gatedDir) File(name string) (f tree.SourceFile, err error) {
+func (d watchedDir) File(name string) (f tree.SourceFile, err error) {
 	d.ask(name, func() { f, err = d.source.File(name) })
-	return gatedFile{f, d, name}, err
+	return watchedFile{f, d, name}, err
 }
 
-func (d gatedDir) Close() error { return d.source.Close() }
+func (d watchedDir) Close() error { return d.source.Close() }
 
-type gatedFile struct {
+type watchedFile struct {
 	tree.SourceFile
-	dir  gatedDir
+	dir  watchedDir
 	name string
 }
 
-func (f gatedFile) Read(b []byte) (n int, err error) {
+func (f watchedFile) Read(b []byte) (n int, err error) {
 	f.dir.ask(f.name, func() { n, err = f.SourceFile.Read(b) })
 	return n, err
 }
 
-func (f gatedFile) Stat(e *tree.Entry) (err error) {
+func (f watchedFile) Stat(e *tree.Entry) (err error) {
 	f.dir.ask(f.name, func() { err = f.SourceFile.Stat(e) })
 	return err
 }
 
-func (f gatedFile) Details(e *tree.Entry) (err error) {
+func (f watchedFile) Details(e *tree.Entry) (err error) {
 	f.dir.ask(f.name, func() { err = f.SourceFile.Details(e) })
 	return cmp.Or(err, e.FitXattrs())
 }
 
-func (f gatedFile) Close() (err error) {
+func (f watchedFile) Close() (err error) {
 	f.dir.ask(f.name, func() { err = f.SourceFile.Close() })
 	return err
 }
 
 // Holes implements [sparse]. A source that does not know its holes has none.
-func (f gatedFile) Holes(size int64) (holes []tree.Hole, err error) {
+func (f watchedFile) Holes(size int64) (holes []tree.Hole, err error) {
 	if s, ok := f.SourceFile.(sparse); ok {
 		f.dir.ask(f.name, func() { holes, err = s.Holes(size) })
 	}
 	return holes, err
 }
 
-func (f gatedFile) Seek(off int64, whence int) (int64, error) {
+func (f watchedFile) Seek(off int64, whence int) (int64, error) {
 	return f.SourceFile.(sparse).Seek(off, whence)
 }
