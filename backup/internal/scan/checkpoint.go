@@ -38,28 +38,28 @@ const (
 )
 
 // opened adds a directory to the incomplete ones, and so shows it to checkpoints.
-func (n *run) opened(d *dirNode) {
-	n.gate.RLock()
-	defer n.gate.RUnlock()
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (r *run) opened(d *dirNode) {
+	r.gate.RLock()
+	defer r.gate.RUnlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if d.parent == nil {
-		n.top = d
+		r.top = d
 	}
-	n.unfinished[d] = struct{}{}
+	r.unfinished[d] = struct{}{}
 }
 
 // closed removes a directory from the incomplete ones.
-func (n *run) closed(d *dirNode) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	delete(n.unfinished, d)
+func (r *run) closed(d *dirNode) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.unfinished, d)
 }
 
 // checkpoints publishes checkpoints until end is called. Another goroutine saves small files that
 // have changed, because a checkpoint first waits until all packs are sent, which can take minutes.
-func (n *run) checkpoints() (end func()) {
-	if n.o.Checkpoint == nil {
+func (r *run) checkpoints() (end func()) {
+	if r.options.Checkpoint == nil {
 		return func() {}
 	}
 	quit := make(chan struct{})
@@ -71,26 +71,26 @@ func (n *run) checkpoints() (end func()) {
 			select {
 			case <-quit:
 				return
-			case <-n.ctx.Done():
+			case <-r.ctx.Done():
 				return
 			case <-stop:
-				n.warn(n.saveChanged())
-				n.w.Fail(cmp.Or(n.checkpoint(), report.ErrStopped))
+				r.warn(r.saveChanged())
+				r.writer.Fail(cmp.Or(r.checkpoint(), report.ErrStopped))
 				return
 			case <-tick.C:
-				n.warn(save())
+				r.warn(save())
 			}
 		}
 	}
-	every := cmp.Or(n.o.Every, checkpointEvery)
-	work.Go(func() { loop(every, n.o.Stop, n.checkpoint) })
-	work.Go(func() { loop(min(every, lookForChanges), nil, n.saveChanged) })
+	every := cmp.Or(r.options.Every, checkpointEvery)
+	work.Go(func() { loop(every, r.options.Stop, r.checkpoint) })
+	work.Go(func() { loop(min(every, lookForChanges), nil, r.saveChanged) })
 	return func() { close(quit); work.Wait() }
 }
 
-func (n *run) warn(err error) {
-	if err != nil && n.ctx.Err() == nil {
-		n.o.Log.Warn("a checkpoint could not be written: the backup goes on", zap.Error(err))
+func (r *run) warn(err error) {
+	if err != nil && r.ctx.Err() == nil {
+		r.options.Log.Warn("a checkpoint could not be written: the backup goes on", zap.Error(err))
 	}
 }
 
@@ -103,87 +103,87 @@ type changes struct {
 	last       *Result             // the last checkpoint; nil: none
 }
 
-// note adds the paths that changed since the last call. The caller holds the lock of n.changes.
-func (n *run) note() {
-	if n.o.Changed == nil {
+// noteChanges adds the paths that changed since the last call. The caller holds the lock of r.changes.
+func (r *run) noteChanges() {
+	if r.options.Changed == nil {
 		return
 	}
-	for _, p := range n.o.Changed() {
-		if len(n.changes.all) < maxChanged {
-			n.changes.all[p], n.changes.waiting[p] = struct{}{}, struct{}{}
+	for _, p := range r.options.Changed() {
+		if len(r.changes.all) < maxChanged {
+			r.changes.all[p], r.changes.waiting[p] = struct{}{}, struct{}{}
 		}
 	}
 }
 
 // checkpoint publishes what the run has stored so far.
-func (n *run) checkpoint() error {
-	c := &n.changes
+func (r *run) checkpoint() error {
+	c := &r.changes
 	c.Lock()
 	c.saved = nil
 	c.Unlock()
-	r, err := n.draft()
+	res, err := r.draft()
 	if err != nil {
 		return err
 	}
 	c.Lock()
-	n.note()
+	r.noteChanges()
 	all := slices.Collect(maps.Keys(c.all))
 	c.Unlock()
-	if err := n.refresh(n.ctx, r, all); err != nil { // may take long, so saveChanged may run meanwhile
+	if err := r.refresh(r.ctx, res, all); err != nil { // may take long, so saveChanged may run meanwhile
 		return err
 	}
 	c.Lock()
 	defer c.Unlock()
-	if err := n.refresh(n.ctx, r, c.saved); err != nil {
+	if err := r.refresh(r.ctx, res, c.saved); err != nil {
 		return err
 	}
-	return n.publish(r)
+	return r.publish(res)
 }
 
-// publish publishes a checkpoint. The caller holds the lock of n.changes.
-func (n *run) publish(r *Result) error {
-	if err := n.o.Checkpoint(n.ctx, r); err != nil {
+// publish publishes a checkpoint. The caller holds the lock of r.changes.
+func (r *run) publish(res *Result) error {
+	if err := r.options.Checkpoint(r.ctx, res); err != nil {
 		return err
 	}
-	n.changes.last = r
+	r.changes.last = res
 	return nil
 }
 
 // saveChanged publishes small files that changed, without waiting for the run to reach them. All other files are as in
 // the last checkpoint. Before the first checkpoint, they are as in the last backup.
-func (n *run) saveChanged() error {
-	c := &n.changes
+func (r *run) saveChanged() error {
+	c := &r.changes
 	c.Lock()
 	defer c.Unlock()
-	n.note()
-	letters := c.letters(n.ctx)
-	if len(letters) == 0 {
+	r.noteChanges()
+	paths := c.smallFiles(r.ctx)
+	if len(paths) == 0 {
 		return nil
 	}
-	r := Result{run: n, Incomplete: true, Partial: true}
+	res := Result{run: r, Incomplete: true, Partial: true}
 	switch {
 	case c.last != nil:
-		r = *c.last
-	case n.o.Parent != nil:
-		r.Root = *n.o.Parent
+		res = *c.last
+	case r.options.Parent != nil:
+		res.Root = *r.options.Parent
 	}
-	if err := n.refresh(n.ctx, &r, letters); err != nil {
+	if err := r.refresh(r.ctx, &res, paths); err != nil {
 		return err
 	}
-	c.saved = append(c.saved, letters...)
-	return n.publish(&r)
+	c.saved = append(c.saved, paths...)
+	return r.publish(&res)
 }
 
-// letterBytes is how much a slow line sends in about a minute.
-const letterBytes = 8 << 20
+// smallFileBytes is how much a slow line sends in about a minute.
+const smallFileBytes = 8 << 20
 
-// letters returns changed files that are small, such as letters. It returns the smallest files first, and only as many
+// smallFiles returns changed files that are small, such as letters. It returns the smallest files first, and only as many
 // as a slow line can send in a minute. The next full checkpoint saves large files and directories.
-func (c *changes) letters(ctx context.Context) (paths []string) {
+func (c *changes) smallFiles(ctx context.Context) (paths []string) {
 	sizes := make(map[string]int64, len(c.waiting))
 	for p := range c.waiting {
-		e, err := answer(ctx, p, func() (tree.Entry, error) { return osfs.Stat(p) }) // a deleted file has size 0
-		if err == nil && (e.Type == tree.Dir || e.Size > letterBytes) {
+		e, err := withTimeout(ctx, p, func() (tree.Entry, error) { return osfs.Stat(p) }) // a deleted file has size 0
+		if err == nil && (e.Type == tree.Dir || e.Size > smallFileBytes) {
 			delete(c.waiting, p)
 			continue
 		}
@@ -192,7 +192,7 @@ func (c *changes) letters(ctx context.Context) (paths []string) {
 	order := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int { return cmp.Or(cmp.Compare(sizes[a], sizes[b]), cmp.Compare(a, b)) })
 	var sum int64
 	for _, p := range order {
-		if sum += sizes[p]; sum > letterBytes {
+		if sum += sizes[p]; sum > smallFileBytes {
 			break
 		}
 		delete(c.waiting, p)
@@ -201,61 +201,61 @@ func (c *changes) letters(ctx context.Context) (paths []string) {
 	return paths
 }
 
-// refresh stores the current state of paths, and updates r with it.
-func (n *run) refresh(ctx context.Context, r *Result, paths []string) error {
+// refresh stores the current state of paths, and updates res with it.
+func (r *run) refresh(ctx context.Context, res *Result, paths []string) error {
 	if len(paths) == 0 {
 		return nil
 	}
-	o := *n.o
-	o.Parent, o.Touched = &r.Root, paths
-	if r.Root.Type == 0 { // a first backup without a checkpoint
+	o := *r.options
+	o.Parent, o.Touched = &res.Root, paths
+	if res.Root.Type == 0 { // a first backup without a checkpoint
 		o.Parent = nil
 	}
 	o.Trees, o.Checkpoint, o.Changed, o.Stop, o.Progress = "", nil, nil, nil, nil
 	o.Reread = nil
-	o.outer = n
-	now, err := Run(ctx, n.st, o)
+	o.outer = r
+	now, err := Run(ctx, r.store, o)
 	defer now.Abort()
 	if err != nil {
 		return err
 	}
 	users, groups := maps.Clone(now.Users), maps.Clone(now.Groups)
-	maps.Copy(users, r.Users)
-	maps.Copy(groups, r.Groups)
-	r.Root, r.Single, r.Users, r.Groups = now.Root, now.Single, users, groups
-	r.Partial = r.Partial || now.Partial
-	r.Report.AddErrors(&now.Report)
+	maps.Copy(users, res.Users)
+	maps.Copy(groups, res.Groups)
+	res.Root, res.Single, res.Users, res.Groups = now.Root, now.Single, users, groups
+	res.Partial = res.Partial || now.Partial
+	res.Report.AddErrors(&now.Report)
 	return nil
 }
 
 // draft stores the part of the source that the run has seen so far. All chunks of the Result are durable and in the
 // index.
-func (n *run) draft() (*Result, error) {
-	n.gate.Lock()
-	defer n.gate.Unlock()
-	if err := context.Cause(n.ctx); err != nil {
+func (r *run) draft() (*Result, error) {
+	r.gate.Lock()
+	defer r.gate.Unlock()
+	if err := context.Cause(r.ctx); err != nil {
 		return nil, err
 	}
-	r := &Result{run: n, Incomplete: true, Partial: true}
-	for _, x := range n.readers {
+	res := &Result{run: r, Incomplete: true, Partial: true}
+	for _, x := range r.readers {
 		if err := x.chunker.flush(); err != nil {
 			return nil, err
 		}
 	}
-	if err := n.w.Drain(); err != nil {
+	if err := r.writer.Drain(); err != nil {
 		return nil, err
 	}
-	for _, x := range n.readers {
-		if x.at != nil {
-			lists, err := tree.Lists(x.at.ids(), n.storeNode)
+	for _, x := range r.readers {
+		if x.reading != nil {
+			lists, err := tree.Lists(x.reading.ids(), r.storeNode)
 			if err != nil {
 				return nil, err
 			}
-			r.Beside = append(r.Beside, lists...)
+			res.Beside = append(res.Beside, lists...)
 		}
 	}
 	open := make(map[*dirNode]map[int]*dirNode)
-	for d := range n.unfinished {
+	for d := range r.unfinished {
 		if d.parent != nil {
 			if open[d.parent] == nil {
 				open[d.parent] = make(map[int]*dirNode)
@@ -263,32 +263,32 @@ func (n *run) draft() (*Result, error) {
 			open[d.parent][d.slot] = d
 		}
 	}
-	if n.top == nil {
+	if r.top == nil {
 		return nil, errors.New("the source was not opened yet")
 	}
-	root, err := n.draftDir(n.top, open)
+	root, err := r.draftDir(r.top, open)
 	if err != nil {
 		return nil, err
 	}
-	if err := n.w.Flush(); err != nil {
+	if err := r.writer.Flush(); err != nil {
 		return nil, err
 	}
-	r.Root, r.Single = root, n.top.only != ""
-	r.Users, r.Groups = n.ownerNames()
-	r.Report = n.log.Report(n.statistics())
-	return r, nil
+	res.Root, res.Single = root, r.top.only != ""
+	res.Users, res.Groups = r.ownerNames()
+	res.Report = r.log.Report(r.statistics())
+	return res, nil
 }
 
 // draftDir stores a directory with the entries that are complete. All other entries are as in the last backup.
-func (n *run) draftDir(d *dirNode, open map[*dirNode]map[int]*dirNode) (tree.Entry, error) {
+func (r *run) draftDir(d *dirNode, open map[*dirNode]map[int]*dirNode) (tree.Entry, error) {
 	self := *d.self()
-	if _, busy := n.unfinished[d]; !busy { // only possible for the top
+	if _, busy := r.unfinished[d]; !busy { // only possible for the top
 		return self, nil
 	}
 	entries := make([]tree.Entry, 0, len(d.names))
 	for slot, name := range d.names {
 		if child := open[d][slot]; child != nil {
-			e, err := n.draftDir(child, open)
+			e, err := r.draftDir(child, open)
 			if err != nil {
 				return self, err
 			}
@@ -305,7 +305,7 @@ func (n *run) draftDir(d *dirNode, open map[*dirNode]map[int]*dirNode) (tree.Ent
 			entries = append(entries, *old)
 		}
 	}
-	err := n.encode(d, &self, entries)
+	err := r.encode(d, &self, entries)
 	return self, err
 }
 
@@ -318,11 +318,11 @@ func find(entries []tree.Entry, name string) *tree.Entry {
 }
 
 // storeNode stores a node of a directory, and caches it for the next run.
-func (n *run) storeNode(node []byte) (chunk.ID, error) {
-	id := n.st.Sum(node)
-	if err := n.w.Tree(id, node); err != nil {
+func (r *run) storeNode(node []byte) (chunk.ID, error) {
+	id := r.store.Sum(node)
+	if err := r.writer.Tree(id, node); err != nil {
 		return id, err
 	}
-	n.cacheNode(id, node)
+	r.cacheNode(id, node)
 	return id, nil
 }

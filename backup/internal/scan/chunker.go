@@ -23,19 +23,19 @@ const pieceSize = 64 << 10
 // chunker cuts data into chunks and gives them to the workers of a [store.Writer]. Small files share a segment. It is
 // not safe for concurrent use.
 type chunker struct {
-	w      *store.Writer
-	gate   *sync.RWMutex // see run.gate
-	cut    *chunk.Cutter
-	window []byte
-	full   int           // size of a full segment, in bytes
-	piece  int           // size of the chunks of a database, in bytes
-	small  [2]*store.Job // segments of small files: compressible and not compressible
+	writer      *store.Writer
+	gate        *sync.RWMutex // see run.gate
+	cutter      *chunk.Cutter
+	window      []byte
+	segmentSize int           // size of a full segment, in bytes
+	piece       int           // size of the chunks of a database, in bytes
+	small       [2]*store.Job // segments of small files: compressible and not compressible
 }
 
 func newChunker(st *store.Store, w *store.Writer, gate *sync.RWMutex) *chunker {
 	cut := st.Cutter()
 	piece := min(cmp.Or(st.Piece(), pieceSize), cut.Params().Max)
-	return &chunker{w: w, gate: gate, cut: cut, window: make([]byte, cut.Params().Max*3/2), full: st.Segment(), piece: piece}
+	return &chunker{writer: w, gate: gate, cutter: cut, window: make([]byte, cut.Params().Max*3/2), segmentSize: st.Segment(), piece: piece}
 }
 
 // chunkIDs collects the ids of a file's chunks in their order.
@@ -64,7 +64,7 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 	var size int64  // number of bytes read
 	var rest []byte // the part of the window that is not cut yet
 	for ended := false; ; {
-		if !ended && len(rest) < c.cut.Params().Max {
+		if !ended && len(rest) < c.cutter.Params().Max {
 			at := copy(c.window, rest)
 			n, err := fill(src, c.window[at:])
 			rest, size = c.window[:at+n], size+int64(n)
@@ -80,8 +80,8 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 			file.paged = isPaged(rest)
 		}
 		n := c.nextBorder(rest, file)
-		small := file.paged || size <= int64(c.cut.Params().Min)
-		if err := c.keep(rest[:n], small, ids); err != nil {
+		small := file.paged || size <= int64(c.cutter.Params().Min)
+		if err := c.addChunk(rest[:n], small, ids); err != nil {
 			return err
 		}
 		rest = rest[n:]
@@ -92,7 +92,7 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 // nextBorder returns the length of the first chunk of data, which begins at the cursor.
 func (c *chunker) nextBorder(data []byte, file *cursor) int {
 	if !file.paged {
-		return c.cut.Cut(data)
+		return c.cutter.Cut(data)
 	}
 	piece := int64(c.piece)
 	return min(len(data), int(piece-file.offset%piece))
@@ -110,8 +110,8 @@ func fill(src io.Reader, b []byte) (n int, err error) {
 	return n, err
 }
 
-// keep gives a chunk to the workers. If small is true, the chunk shares its segment with others.
-func (c *chunker) keep(data []byte, small bool, ids chunkIDs) error {
+// addChunk gives a chunk to the workers. If small is true, the chunk shares its segment with others.
+func (c *chunker) addChunk(data []byte, small bool, ids chunkIDs) error {
 	flat := chunk.Flat(data)
 
 	c.gate.RLock()
@@ -119,13 +119,13 @@ func (c *chunker) keep(data []byte, small bool, ids chunkIDs) error {
 	if !small {
 		j := store.NewJob(flat)
 		j.Add(data, ids.next(data), ids)
-		return c.w.Submit(j)
+		return c.writer.Submit(j)
 	}
 	j := &c.small[0]
 	if flat {
 		j = &c.small[1]
 	}
-	if *j != nil && ((*j).Size()+len(data) > c.full || (*j).Len() >= filesPerSegment) {
+	if *j != nil && ((*j).Size()+len(data) > c.segmentSize || (*j).Len() >= filesPerSegment) {
 		if err := c.submit(j); err != nil {
 			return err
 		}
@@ -147,5 +147,5 @@ func (c *chunker) submit(j **store.Job) error {
 	if *j = nil; full == nil {
 		return nil
 	}
-	return c.w.Submit(full)
+	return c.writer.Submit(full)
 }

@@ -14,16 +14,16 @@ import (
 )
 
 // complete stores a directory whose entries are all known, and informs its parent.
-func (n *run) complete(d *dirNode) error {
-	if err := context.Cause(n.ctx); err != nil {
+func (r *run) complete(d *dirNode) error {
+	if err := context.Cause(r.ctx); err != nil {
 		return err
 	}
 	self := d.self()
 	d.entries = slices.DeleteFunc(d.entries, func(e tree.Entry) bool { return e.Type == 0 })
-	if err := n.encode(d, self, d.entries); err != nil {
+	if err := r.encode(d, self, d.entries); err != nil {
 		return err
 	}
-	n.closed(d)
+	r.closed(d)
 	d.names, d.entries, d.busy, d.previous = nil, nil, nil, nil
 	if d.parent == nil {
 		return nil
@@ -32,19 +32,19 @@ func (n *run) complete(d *dirNode) error {
 }
 
 // encode stores the entries of a directory and sets the fields of self that depend on them.
-func (n *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err error) {
+func (r *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err error) {
 	entries = d.withLogs(entries)
-	n.aclOwners(entries)
-	self.Subtree, err = tree.Encode(entries, n.storeNode)
+	r.noteACLOwners(entries)
+	self.Subtree, err = tree.Encode(entries, r.storeNode)
 	if errors.Is(err, tree.ErrFormat) { // a file system has reported something impossible
 		entries = slices.DeleteFunc(slices.Clone(entries), func(e tree.Entry) bool {
 			err := e.Check()
 			if err != nil {
-				n.log.Failed(tree.Join(d.path, e.Name), fmt.Errorf("cannot be stored: %w", err))
+				r.log.Failed(tree.Join(d.path, e.Name), fmt.Errorf("cannot be stored: %w", err))
 			}
 			return err != nil
 		})
-		self.Subtree, err = tree.Encode(entries, n.storeNode)
+		self.Subtree, err = tree.Encode(entries, r.storeNode)
 	}
 	self.Size, self.Count = Totals(entries)
 	if err != nil {
@@ -52,8 +52,8 @@ func (n *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err er
 	}
 
 	// The list is also empty if the previous directory could not be read.
-	if n.o.Differs != nil && len(d.previous) > 0 && self.Subtree != d.before {
-		n.o.Differs(tree.Listing{ID: d.before, Entries: d.previous}, tree.Listing{ID: self.Subtree, Entries: entries})
+	if r.options.Differs != nil && len(d.previous) > 0 && self.Subtree != d.previousID {
+		r.options.Differs(tree.Listing{ID: d.previousID, Entries: d.previous}, tree.Listing{ID: self.Subtree, Entries: entries})
 	}
 	return nil
 }
@@ -80,18 +80,18 @@ func Totals(entries []tree.Entry) (size int64, count uint64) {
 // pointers, so a block of ids must never move in memory.
 type content struct {
 	task
-	link   *link       // if not nil, other names of the file wait for this content
-	log    *tree.Entry // if not nil, the content belongs to this log of the database in slot
-	blocks [][]chunk.ID
-	holes  []tree.Hole
-	noise  bool         // see [tree.IsNoise]
-	left   atomic.Int32 // chunks without id, plus one until the reader is done
-	valid  bool         // this attempt succeeded; the reader sets it before its call of ChunkDone
+	link    *link       // if not nil, other names of the file wait for this content
+	log     *tree.Entry // if not nil, the content belongs to this log of the database in slot
+	blocks  [][]chunk.ID
+	holes   []tree.Hole
+	noise   bool         // see [IsNoise]
+	pending atomic.Int32 // chunks without id, plus one until the reader is done
+	valid   bool         // this attempt succeeded; the reader sets it before its call of ChunkDone
 }
 
 func newContent(t task) *content {
 	c := &content{task: t}
-	c.left.Store(1)
+	c.pending.Store(1)
 	return c
 }
 
@@ -104,7 +104,7 @@ func (c *content) next(data []byte) *chunk.ID {
 		c.noise = tree.IsNoise(data)
 	}
 
-	c.left.Add(1)
+	c.pending.Add(1)
 	last := len(c.blocks) - 1
 	if last < 0 || len(c.blocks[last]) == cap(c.blocks[last]) {
 		size := 1
@@ -128,38 +128,38 @@ func (c *content) ids() []chunk.ID {
 
 // ChunkDone is called once for each chunk, and once when the reader is done.
 func (c *content) ChunkDone() error {
-	if c.left.Add(-1) > 0 || !c.valid {
+	if c.pending.Add(-1) > 0 || !c.valid {
 		return nil
 	}
-	return c.n.run.fileDone(c)
+	return c.node.run.fileDone(c)
 }
 
 // fileDone completes a file whose ids are all known.
-func (n *run) fileDone(c *content) error {
-	e := cmp.Or(c.log, &c.n.entries[c.slot])
+func (r *run) fileDone(c *content) error {
+	e := cmp.Or(c.log, &c.node.entries[c.slot])
 	e.Holes = c.holes
 	markNoise(e, c.noise)
-	if err := e.SetContent(c.ids(), n.storeNode); err != nil {
-		return fmt.Errorf("file %q: %w", tree.Join(c.n.path, e.Name), err)
+	if err := e.SetContent(c.ids(), r.storeNode); err != nil {
+		return fmt.Errorf("file %q: %w", tree.Join(c.node.path, e.Name), err)
 	}
 	if c.log != nil {
-		return c.n.childDone()
+		return c.node.childDone()
 	}
 
 	if c.link != nil {
 		for _, follower := range c.link.complete(e) {
-			if err := n.copyLink(c.link, follower); err != nil {
+			if err := r.copyLink(c.link, follower); err != nil {
 				return err
 			}
 		}
 	}
-	n.compareReread(c.task)
-	return n.finish(c.n, c.slot)
+	r.compareReread(c.task)
+	return r.finish(c.node, c.slot)
 }
 
 // finish counts a complete file, and informs its directory.
-func (n *run) finish(d *dirNode, slot int) error {
-	n.doneFiles.Add(1)
-	n.doneBytes.Add(d.entries[slot].Size)
+func (r *run) finish(d *dirNode, slot int) error {
+	r.doneFiles.Add(1)
+	r.doneBytes.Add(d.entries[slot].Size)
 	return d.done(slot)
 }

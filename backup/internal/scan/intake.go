@@ -15,7 +15,7 @@ import (
 // It is not safe for concurrent use, but uses all cores. Call Finish once.
 type Intake struct {
 	*store.Writer
-	st      *store.Store
+	store   *store.Store
 	chunker *chunker
 }
 
@@ -28,7 +28,7 @@ func NewIntake(ctx context.Context, st *store.Store) *Intake {
 // knownIDs computes the ids of a file's chunks itself, because an import needs them before the workers have computed
 // them.
 type knownIDs struct {
-	st    *store.Store
+	store *store.Store
 	ids   []chunk.ID
 	noise bool // see [tree.IsNoise]
 }
@@ -37,7 +37,7 @@ func (k *knownIDs) next(data []byte) *chunk.ID {
 	if len(k.ids) == 0 {
 		k.noise = tree.IsNoise(data)
 	}
-	k.ids = append(k.ids, k.st.Sum(data))
+	k.ids = append(k.ids, k.store.Sum(data))
 	return nil
 }
 
@@ -46,27 +46,27 @@ func (k *knownIDs) ChunkDone() error { return nil }
 
 // File stores a file. body contains the data between the holes of e. If e.Size is negative, File reads
 // all of body and sets the size. Otherwise, it returns an error if body has another size.
-func (n *Intake) File(e *tree.Entry, body io.Reader) (err error) {
-	content := &knownIDs{st: n.st}
+func (in *Intake) File(e *tree.Entry, body io.Reader) (err error) {
+	content := &knownIDs{store: in.store}
 	if e.Size < 0 {
 		var file cursor
-		err = n.chunker.add(body, &file, content)
+		err = in.chunker.add(body, &file, content)
 		e.Size = file.offset
 	} else {
-		err = n.extents(e, body, content)
+		err = in.extents(e, body, content)
 	}
 	if err != nil {
 		return err
 	}
 	markNoise(e, content.noise)
-	return e.SetContent(content.ids, n.node)
+	return e.SetContent(content.ids, in.node)
 }
 
 // extents stores the data between the holes of e.
-func (n *Intake) extents(e *tree.Entry, body io.Reader, content *knownIDs) error {
+func (in *Intake) extents(e *tree.Entry, body io.Reader, content *knownIDs) error {
 	var file cursor
 	for _, hole := range append(e.Holes[:len(e.Holes):len(e.Holes)], tree.Hole{Off: e.Size}) {
-		err := n.chunker.add(io.LimitReader(body, hole.Off-file.offset), &file, content)
+		err := in.chunker.add(io.LimitReader(body, hole.Off-file.offset), &file, content)
 		if err == nil && file.offset != hole.Off {
 			err = fmt.Errorf("%q ends after %d bytes, its size is %d: %w", e.Name, file.offset, e.Size, io.ErrUnexpectedEOF)
 		}
@@ -84,21 +84,21 @@ func (n *Intake) extents(e *tree.Entry, body io.Reader, content *knownIDs) error
 }
 
 // Dir stores a directory and sets its id and totals in e. entries must be in the order of their names.
-func (n *Intake) Dir(e *tree.Entry, entries []tree.Entry) (err error) {
+func (in *Intake) Dir(e *tree.Entry, entries []tree.Entry) (err error) {
 	e.Size, e.Count = Totals(entries)
-	e.Subtree, err = tree.Encode(entries, n.node)
+	e.Subtree, err = tree.Encode(entries, in.node)
 	return err
 }
 
-func (n *Intake) node(b []byte) (chunk.ID, error) {
-	id := n.st.Sum(b)
-	return id, n.Tree(id, b)
+func (in *Intake) node(b []byte) (chunk.ID, error) {
+	id := in.store.Sum(b)
+	return id, in.Tree(id, b)
 }
 
 // Finish waits until everything is durable and in the index.
-func (n *Intake) Finish() error {
-	if n.Context().Err() == nil {
-		n.Fail(n.chunker.flush())
+func (in *Intake) Finish() error {
+	if in.Context().Err() == nil {
+		in.Fail(in.chunker.flush())
 	}
-	return n.Writer.Finish()
+	return in.Writer.Finish()
 }

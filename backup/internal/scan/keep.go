@@ -27,9 +27,9 @@ func (r *Result) KeepsMounts() bool {
 	return slices.ContainsFunc(r.Report.Failed, func(f report.FileError) bool { return slices.Contains(reasons, f.Err) })
 }
 
-// asBefore gives the unreadable file e the content of old. If there is no stored content, e gets the flag Missing.
-func (n *run) asBefore(e, old *tree.Entry) {
-	if old == nil || old.Flags&tree.Missing != 0 || !n.stored(old) {
+// keepContent gives the unreadable file e the content of old. If there is no stored content, e gets the flag Missing.
+func (r *run) keepContent(e, old *tree.Entry) {
+	if old == nil || old.Flags&tree.Missing != 0 || !r.stored(old) {
 		e.Flags |= tree.Missing
 		e.Size, e.Content, e.Holes = 0, nil, nil
 		return
@@ -47,7 +47,7 @@ func (s *scanner) unmounted(e, old *tree.Entry) bool {
 // directory, [fs.ErrNotExist] does not mean that it was deleted: autofs returns this error if its server is off.
 func (s *scanner) mustStay(old *tree.Entry) bool {
 	wasMounted := old != nil && old.Type == tree.Dir && old.Flags&tree.Mounted != 0
-	return wasMounted && !s.o.AllowUnmounted && !s.o.OneFileSystem
+	return wasMounted && !s.options.AllowUnmounted && !s.options.OneFileSystem
 }
 
 // withMountPoints adds the mount points of the previous snapshot to the names of a directory. Desktops and autofs
@@ -75,7 +75,7 @@ func (s *scanner) vanished(n *dirNode, slot int, name string, old *tree.Entry) e
 	if !s.mustStay(old) || old.Count == 0 {
 		return nil
 	}
-	if s.o.DropGoneMounts || n.rules.Match(tree.Join(n.rel, name), true) {
+	if s.options.DropGoneMounts || n.rules.Match(tree.Join(n.rel, name), true) {
 		s.log.LeftOut(tree.Join(n.path, name))
 		return nil
 	}
@@ -98,43 +98,46 @@ func automounted(n *dirNode, dir tree.SourceDir, e *tree.Entry, dev uint64) uint
 	return disk.Device()
 }
 
-// mounted returns an error for a path that was a mount point and is not one any more.
-func (s *scanner) mounted(top *dirNode, prev *tree.Entry) error {
-	if prev != nil && prev.Flags&tree.Mounted != 0 && top.top.Flags&tree.Mounted == 0 && !s.o.AllowUnmounted {
+// ErrUnmounted means that the path is suddenly empty, or is not a mount point any more.
+var ErrUnmounted = errors.New("its disk may not be mounted")
+
+// checkMounted returns an error for a path that was a mount point and is not one any more.
+func (s *scanner) checkMounted(top *dirNode, prev *tree.Entry) error {
+	if prev != nil && prev.Flags&tree.Mounted != 0 && top.top.Flags&tree.Mounted == 0 && !s.options.AllowUnmounted {
 		return fmt.Errorf("is not a mount point any more: %w", report.ErrUnmounted)
 	}
 	return nil
 }
 
 // stored reports whether the repository has all data of a file of the previous snapshot.
-func (n *run) stored(old *tree.Entry) bool {
-	if all := n.st.HasAll(old.Content); !all || old.Flags&tree.Indirect == 0 {
+func (r *run) stored(old *tree.Entry) bool {
+	if all := r.store.HasAll(old.Content); !all || old.Flags&tree.Indirect == 0 {
 		return all
 	}
 
 	// The scan does not store the lists of an unchanged file again, so it must cache them here.
 	ids, err := old.ChunkIDs(func(id chunk.ID) ([]byte, error) {
-		list, err := n.prevChunk(id)
+		list, err := r.prevChunk(id)
 		if err == nil {
-			n.cacheNode(id, list)
+			r.cacheNode(id, list)
 		}
 		return list, err
 	})
-	return err == nil && n.st.HasAll(ids)
+	return err == nil && r.store.HasAll(ids)
 }
 
-// lostDir keeps a directory as in the last backup, because it cannot be read or its disk is not mounted. dir is the
+// keepDir keeps a directory as in the last backup, because it cannot be read or its disk is not mounted. dir is the
 // directory that is there now, such as an empty mount point.
-func (s *scanner) lostDir(n, child *dirNode, e, old *tree.Entry, dir tree.SourceDir) error {
+func (s *scanner) keepDir(n, child *dirNode, e, old *tree.Entry, dir tree.SourceDir) error {
 	if old == nil || old.Flags&tree.Missing != 0 {
 		e.Flags |= tree.Missing
-		return errors.Join(dir.Close(), s.empty(n, e))
+		return errors.Join(dir.Close(), s.storeEmptyDir(n, e))
 	}
 	*e = *old
-	if !n.lost {
+	if !n.unreadable {
 		e.Flags |= tree.Changed
 	}
-	child.lost = true
+	child.unreadable = true
 	return s.enter(n, child, dir, old)
 }
 
@@ -157,8 +160,8 @@ func (d noDir) Close() error { return nil }
 // completely. err says why it could not be listed, or is nil.
 func (s *scanner) namesBefore(n *dirNode, prev *tree.Entry, names []string, err error) []string {
 	self := n.self()
-	if !n.lost {
-		n.lost = true
+	if !n.unreadable {
+		n.unreadable = true
 		self.Flags |= tree.Changed
 		s.log.Failed(n.path, err)
 	}
@@ -175,7 +178,7 @@ func (s *scanner) namesBefore(n *dirNode, prev *tree.Entry, names []string, err 
 // keep takes an entry from the previous snapshot, because the name could not be examined. err says why.
 func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err error) error {
 	child := n.child(slot, name)
-	if !n.lost {
+	if !n.unreadable {
 		s.log.Failed(child.path, err)
 	}
 	if old == nil || n.rules.Match(child.rel, old.Type == tree.Dir) {
@@ -183,16 +186,16 @@ func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err e
 	}
 	e := &n.entries[slot]
 	*e = *old
-	s.owner(e)
+	s.noteOwner(e)
 	switch e.Type {
 	case tree.Dir:
-		return s.lostDir(n, child, e, old, noDir{err})
+		return s.keepDir(n, child, e, old, noDir{err})
 	case tree.File:
-		if s.asBefore(e, old); e.Flags&tree.Missing != 0 {
+		if s.keepContent(e, old); e.Flags&tree.Missing != 0 {
 			break
 		}
-		if n.lost {
-			e.Flags = old.Flags // the lost directory has the flag Changed already
+		if n.unreadable {
+			e.Flags = old.Flags // the unreadable directory has the flag Changed already
 		}
 		s.files.Add(1)
 		s.allFiles.Add(1)
@@ -208,12 +211,12 @@ func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err e
 // device returns a number for a file system: a hash of the path where the walk first meets it. Unlike the kernel's
 // number, it stays the same after a restart of the machine.
 func (s *scanner) device(dev uint64, path string) uint64 {
-	n, ok := s.ids[dev]
+	n, ok := s.deviceIDs[dev]
 	if !ok {
 		h := fnv.New32a()
 		h.Write([]byte(path))
 		n = uint64(h.Sum32())
-		s.ids[dev] = n
+		s.deviceIDs[dev] = n
 	}
 	return n
 }

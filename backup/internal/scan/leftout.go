@@ -12,14 +12,14 @@ import (
 	"coffer/backup/tree"
 )
 
-// maxPlaces limits LeftOut.Biggest.
-const maxPlaces = 20
+// maxBiggest limits LeftOut.Biggest.
+const maxBiggest = 20
 
 // looker walks like a scanner, but reads only directories.
 type looker struct {
 	*scanner
-	all   report.LeftOut
-	visit func(*tree.Entry) // if not nil, it gets each file that would be saved, and left-out folders are not entered
+	result report.LeftOut
+	visit  func(*tree.Entry) // if not nil, it gets each file that would be saved, and left-out folders are not entered
 }
 
 // Look returns what a scan would leave out. If ctx ends early, the result is Partial.
@@ -36,27 +36,27 @@ func Files(ctx context.Context, o Options, visit func(*tree.Entry)) error {
 func look(ctx context.Context, o Options, visit func(*tree.Entry)) (report.LeftOut, error) {
 	l := &looker{scanner: &scanner{run: newRun(&o)}, visit: visit}
 	l.run.ctx = ctx
-	l.all.Biggest = []report.LeftOutPath{}
+	l.result.Biggest = []report.LeftOutPath{}
 	top := &dirNode{run: l.run}
 	if err := l.open(top); err != nil {
-		if l.all.Partial = ctx.Err() != nil; l.all.Partial {
+		if l.result.Partial = ctx.Err() != nil; l.result.Partial {
 			err = nil
 		}
-		return l.all, err
+		return l.result, err
 	}
 	if o.Files == nil {
 		defer top.dir.Close()
 	}
 	var e tree.Entry
 	if err := top.dir.Stat("", &e); err != nil {
-		return l.all, fmt.Errorf("reading %s: %w", top.path, err)
+		return l.result, fmt.Errorf("reading %s: %w", top.path, err)
 	}
 	top.dev = e.Device
 	l.look(top)
-	l.all.Partial = ctx.Err() != nil
-	slices.SortStableFunc(l.all.Biggest, bigger)
-	l.all.Biggest = l.all.Biggest[:min(len(l.all.Biggest), maxPlaces)]
-	return l.all, nil
+	l.result.Partial = ctx.Err() != nil
+	slices.SortStableFunc(l.result.Biggest, bigger)
+	l.result.Biggest = l.result.Biggest[:min(len(l.result.Biggest), maxBiggest)]
+	return l.result, nil
 }
 
 func bigger(a, b report.LeftOutPath) int {
@@ -70,7 +70,7 @@ func (l *looker) look(n *dirNode) {
 		return
 	}
 	if n.parent != nil && osfs.IsZFSControl(path.Base(n.path), all) {
-		l.all.Snapshots = append(l.all.Snapshots, n.path)
+		l.result.Snapshots = append(l.result.Snapshots, n.path)
 		return
 	}
 	kept, err := l.names(n)
@@ -92,8 +92,8 @@ func (l *looker) look(n *dirNode) {
 		case !isKept || l.excluded(n, &e):
 			l.leave(n, child, &e)
 		case e.Type == tree.Dir && e.Device != n.dev && osfs.Snapshots(child.path, e.Device):
-			l.all.Snapshots = append(l.all.Snapshots, child.path)
-		case e.Type == tree.Dir && l.o.OneFileSystem && e.Device != n.dev:
+			l.result.Snapshots = append(l.result.Snapshots, child.path)
+		case e.Type == tree.Dir && l.options.OneFileSystem && e.Device != n.dev:
 			l.leave(n, child, &e)
 		case e.Type == tree.Dir:
 			if child.dir, err = n.dir.Dir(name); err == nil {
@@ -106,8 +106,8 @@ func (l *looker) look(n *dirNode) {
 		case l.visit != nil:
 			l.visit(&e)
 		default:
-			l.all.Saved++
-			l.all.Size += fileSize(&e)
+			l.result.Saved++
+			l.result.Size += fileSize(&e)
 		}
 	}
 }
@@ -124,12 +124,12 @@ func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
 	} else {
 		p.Files, p.Bytes = 1, fileSize(e)
 	}
-	l.all.Places++
-	l.all.Files += p.Files
-	l.all.Bytes += p.Bytes
-	if l.all.Biggest = append(l.all.Biggest, p); len(l.all.Biggest) == 4*maxPlaces {
-		slices.SortStableFunc(l.all.Biggest, bigger)
-		l.all.Biggest = l.all.Biggest[:maxPlaces]
+	l.result.Places++
+	l.result.Files += p.Files
+	l.result.Bytes += p.Bytes
+	if l.result.Biggest = append(l.result.Biggest, p); len(l.result.Biggest) == 4*maxBiggest {
+		slices.SortStableFunc(l.result.Biggest, bigger)
+		l.result.Biggest = l.result.Biggest[:maxBiggest]
 	}
 }
 

@@ -32,9 +32,9 @@ type links struct {
 
 // link is a file with several names.
 type link struct {
-	key   linkKey
-	read  chan struct{} // closed when the reader of the first name is done; workers may still compute the ids
-	sound bool          // the first name was read, and is the version of key; set before read is closed
+	key    linkKey
+	read   chan struct{} // closed when the reader of the first name is done; workers may still compute the ids
+	usable bool          // the first name was read, and is the version of key; set before read is closed
 
 	mu        sync.Mutex
 	entry     *tree.Entry // nil until the ids are known
@@ -67,10 +67,10 @@ func (l *links) join(e *tree.Entry) (_ *link, first bool) {
 
 // lead offers a content that has been read to the other names, unless the file has changed since the scanner saw it.
 func (c *content) lead(l *link) {
-	e := &c.n.entries[c.slot]
+	e := &c.node.entries[c.slot]
 	sameVersion := e.Inode == l.key.inode && e.Size == l.key.size && e.Mtime == l.key.mtime
 	if sameVersion && e.Flags&tree.Changed == 0 {
-		l.sound = true
+		l.usable = true
 		c.link = l
 	}
 }
@@ -79,7 +79,7 @@ func (c *content) lead(l *link) {
 func (r *reader) await(l *link) bool {
 	select {
 	case <-l.read:
-		return l.sound
+		return l.usable
 	case <-r.ctx.Done():
 		return false
 	}
@@ -114,12 +114,12 @@ func (l *link) complete(e *tree.Entry) []task {
 }
 
 // copyLink completes a follower of a complete link.
-func (n *run) copyLink(l *link, t task) error {
-	e := &t.n.entries[t.slot]
+func (r *run) copyLink(l *link, t task) error {
+	e := &t.node.entries[t.slot]
 	name := e.Name
 	*e = *l.entry
 	e.Name = name
 
-	n.compareReread(t)
-	return n.finish(t.n, t.slot)
+	r.compareReread(t)
+	return r.finish(t.node, t.slot)
 }

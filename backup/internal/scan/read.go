@@ -27,7 +27,7 @@ const (
 type reader struct {
 	*run
 	chunker *chunker
-	at      *content // the file that is being read, or nil; changes only under the gate
+	reading *content // the file that is being read, or nil; changes only under the gate
 }
 
 // loop reads files. After an error, it reads no more files, but still releases their directories.
@@ -37,7 +37,7 @@ func (r *reader) loop(tasks <-chan task) error {
 		if err == nil {
 			err = r.do(t)
 		}
-		t.n.release()
+		t.node.release()
 	}
 	if err != nil {
 		return err
@@ -47,9 +47,9 @@ func (r *reader) loop(tasks <-chan task) error {
 
 // do reads the file of a task, or tells its directory that the scanner has seen all entries.
 func (r *reader) do(t task) error {
-	r.current.Store(t.n)
-	if t.slot == seen {
-		return r.endTask(t.n.childDone)
+	r.current.Store(t.node)
+	if t.slot == allSeen {
+		return r.endTask(t.node.childDone)
 	}
 	return r.file(t)
 }
@@ -58,8 +58,8 @@ func (r *reader) do(t task) error {
 func (r *reader) beginFile(t task) *content {
 	r.gate.RLock()
 	defer r.gate.RUnlock()
-	r.at = newContent(t)
-	return r.at
+	r.reading = newContent(t)
+	return r.reading
 }
 
 // endTask calls complete, which may complete files and directories. A checkpoint sees all its changes or none.
@@ -67,7 +67,7 @@ func (r *reader) beginFile(t task) *content {
 func (r *reader) endTask(complete func() error) error {
 	r.gate.RLock()
 	defer r.gate.RUnlock()
-	r.at = nil
+	r.reading = nil
 	return complete()
 }
 
@@ -77,7 +77,7 @@ func (r *reader) file(t task) error {
 		return r.database(t)
 	}
 
-	link, first := r.links.join(&t.n.entries[t.slot])
+	link, first := r.links.join(&t.node.entries[t.slot])
 	if first {
 		defer close(link.read)
 	} else if link != nil && r.await(link) {
@@ -94,9 +94,9 @@ func (r *reader) file(t task) error {
 		}
 		if !again {
 			if first {
-				r.at.lead(link)
+				r.reading.lead(link)
 			}
-			return r.endTask(r.at.ChunkDone)
+			return r.endTask(r.reading.ChunkDone)
 		}
 	}
 }
@@ -104,8 +104,8 @@ func (r *reader) file(t task) error {
 // attempt reads a file once. If the file changed meanwhile, attempt returns true, unless the file is large or this is
 // the last attempt.
 func (r *reader) attempt(t task, last bool) (again bool, err error) {
-	e := &t.n.entries[t.slot]
-	f, err := t.n.dir.File(e.Name)
+	e := &t.node.entries[t.slot]
+	f, err := t.node.dir.File(e.Name)
 	if err != nil {
 		return false, err
 	}
@@ -118,7 +118,7 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 	if before.Type != tree.File {
 		return false, errors.New("is not a regular file any more")
 	}
-	size, err := r.content(r.beginFile(t), f, before.Size, math.MaxInt64)
+	size, err := r.readContent(r.beginFile(t), f, before.Size, math.MaxInt64)
 	if err == nil {
 		err = f.Stat(&after)
 	}
@@ -130,9 +130,9 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 		return true, nil
 	}
 	r.describe(e, &after, size)
-	t.n.volume.forgetInode(e)
-	r.distrust(e, began)
-	path := tree.Join(t.n.path, e.Name)
+	t.node.volume.forgetInode(e)
+	r.clearRacyCtime(e, began)
+	path := tree.Join(t.node.path, e.Name)
 	if err := f.Details(e); err != nil {
 		r.log.Warn(path, err)
 	}
@@ -141,7 +141,7 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 		r.unstable.Store(true)
 		r.log.Warn(path, errors.New("changed while it was read"))
 	}
-	r.at.valid = true
+	r.reading.valid = true
 	return false, nil
 }
 
@@ -159,7 +159,7 @@ func (r *reader) describe(e, now *tree.Entry, size int64) {
 // unreadable completes a file that could not be read. If the file has vanished, the snapshot leaves it out. Otherwise,
 // the file stays as in the last backup.
 func (r *reader) unreadable(t task, err error) error {
-	e := &t.n.entries[t.slot]
+	e := &t.node.entries[t.slot]
 	r.allBytes.Add(-e.Size)
 	if errors.Is(err, fs.ErrNotExist) {
 		*e = tree.Entry{}
@@ -167,8 +167,8 @@ func (r *reader) unreadable(t task, err error) error {
 		if osfs.InUse(err) {
 			err = report.ErrInUse
 		}
-		r.log.Failed(tree.Join(t.n.path, e.Name), err)
-		r.asBefore(e, t.old)
+		r.log.Failed(tree.Join(t.node.path, e.Name), err)
+		r.keepContent(e, t.old)
 		r.allBytes.Add(e.Size)
 		r.doneBytes.Add(e.Size)
 	}
@@ -176,12 +176,12 @@ func (r *reader) unreadable(t task, err error) error {
 		r.files.Add(-1)
 	}
 	if t.old == nil {
-		r.fresh.Add(-1)
+		r.newFiles.Add(-1)
 	} else {
 		r.changedFiles.Add(-1)
 	}
 	r.allFiles.Add(-1)
-	return r.endTask(func() error { return t.n.done(t.slot) })
+	return r.endTask(func() error { return t.node.done(t.slot) })
 }
 
 // fileReader counts the bytes that it reads, and stops when the run ends.
@@ -193,16 +193,16 @@ type fileReader struct {
 // Read implements [io.Reader].
 func (f fileReader) Read(b []byte) (int, error) {
 	n, err := f.SourceFile.Read(b)
-	f.run.read.Add(int64(n))
+	f.run.bytesRead.Add(int64(n))
 	return n, cmp.Or(context.Cause(f.run.ctx), err)
 }
 
-// content reads a file up to the offset end, and returns its size. sizeHint may be wrong on some file systems.
-func (r *reader) content(c *content, f tree.SourceFile, sizeHint, end int64) (size int64, err error) {
+// readContent reads a file up to the offset end, and returns its size. sizeHint may be wrong on some file systems.
+func (r *reader) readContent(c *content, f tree.SourceFile, sizeHint, end int64) (size int64, err error) {
 	src := fileReader{f, r.run}
 	var holes []tree.Hole
 	s, ok := f.(sparse)
-	if ok && sizeHint > int64(r.chunker.cut.Params().Min) {
+	if ok && sizeHint > int64(r.chunker.cutter.Params().Min) {
 		if holes, err = s.Holes(sizeHint); err != nil {
 			return 0, err
 		}

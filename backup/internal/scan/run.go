@@ -87,41 +87,41 @@ func (r *Result) Node(id chunk.ID) []byte { return r.run.cachedNode(id) }
 // Commit saves the cache for the next run. Call it after the snapshot was published.
 func (r *Result) Commit() error {
 	r.closeOldCache()
-	return r.run.next.Commit()
+	return r.run.newCache.Commit()
 }
 
 // Abort deletes the new cache.
 func (r *Result) Abort() {
 	r.closeOldCache()
-	r.run.next.Abort()
+	r.run.newCache.Abort()
 }
 
 func (r *Result) closeOldCache() {
 	if r.ended {
-		r.run.prev.Close()
+		r.run.oldCache.Close()
 	}
 }
 
 // run is the state that scanner, readers and workers share.
 type run struct {
-	st      *store.Store
-	o       *Options
-	ctx     context.Context // ends when any part fails
-	w       *store.Writer
-	prev    *local.Trees
-	next    *local.TreeWriter
-	log     report.Log
-	own     tree.Entry // describes Options.ExcludeDir
-	started time.Time
+	store    *store.Store
+	options  *Options
+	ctx      context.Context // ends when any part fails
+	writer   *store.Writer
+	oldCache *local.Trees
+	newCache *local.TreeWriter
+	log      report.Log
+	cacheDir tree.Entry // describes Options.ExcludeDir
+	started  time.Time
 
-	files, dirs, others                 atomic.Int64
-	allFiles, allBytes                  atomic.Int64
-	doneFiles, doneBytes                atomic.Int64
-	fresh, changedFiles, unchangedFiles atomic.Int64
-	read                                atomic.Int64
-	unstable                            atomic.Bool // a file changed while it was read
-	counted                             atomic.Bool
-	current                             atomic.Pointer[dirNode]
+	files, dirs, others                    atomic.Int64
+	allFiles, allBytes                     atomic.Int64
+	doneFiles, doneBytes                   atomic.Int64
+	newFiles, changedFiles, unchangedFiles atomic.Int64
+	bytesRead                              atomic.Int64
+	unstable                               atomic.Bool // a file changed while it was read
+	counted                                atomic.Bool
+	current                                atomic.Pointer[dirNode]
 
 	uids map[uint32]struct{} // owners of files; protected by gate
 	gids map[uint32]struct{}
@@ -161,111 +161,111 @@ func Run(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 }
 
 func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
-	n := newRun(&o)
-	n.st = st
+	r := newRun(&o)
+	r.store = st
 	o.Targets = append(slices.Clone(o.Targets), st.Target())
 	if o.Touched != nil {
 		o.Trees = "" // see cacheNode
 	}
-	n.prev = local.OpenTrees(o.Trees, st.Sum)
-	n.next = local.NewTreeWriter(o.Trees)
-	n.w = st.NewWriter(ctx)
-	n.ctx = n.w.Context()
-	defer report.Every(o.Progress, n.progress)()
+	r.oldCache = local.OpenTrees(o.Trees, st.Sum)
+	r.newCache = local.NewTreeWriter(o.Trees)
+	r.writer = st.NewWriter(ctx)
+	r.ctx = r.writer.Context()
+	defer report.Every(o.Progress, r.progress)()
 	var top *dirNode
 	var err error
 	ended := make(chan struct{})
 	go func() {
-		top, err = n.store()
+		top, err = r.walkAndStore()
 		close(ended)
 	}()
-	if res, err := n.wait(ended); err != nil {
+	if res, err := r.wait(ended); err != nil {
 		go func() {
 			<-ended
-			n.prev.Close()
+			r.oldCache.Close()
 		}()
 		return res, err
 	}
-	res := &Result{run: n, ended: true, Report: n.log.Report(n.statistics())}
+	res := &Result{run: r, ended: true, Report: r.log.Report(r.statistics())}
 	if err != nil {
 		return res, err
 	}
 	res.Root, res.Single = top.top, top.only != ""
-	res.Users, res.Groups = n.ownerNames()
-	res.Partial = n.log.Failures() > 0 || n.unstable.Load()
+	res.Users, res.Groups = r.ownerNames()
+	res.Partial = r.log.Failures() > 0 || r.unstable.Load()
 	// Checkpoints contain newer versions of files that changed during the run. The result must have them, too.
-	err = n.refresh(ctx, res, slices.Collect(maps.Keys(n.changes.all)))
-	n.next.KeepOld(n.prev)
+	err = r.refresh(ctx, res, slices.Collect(maps.Keys(r.changes.all)))
+	r.newCache.KeepOld(r.oldCache)
 	return res, err
 }
 
 func newRun(o *Options) *run {
-	n := &run{o: o, started: time.Now(), late: make(chan lateCall, 1), silent: silentPaths(), uids: make(map[uint32]struct{}), gids: make(map[uint32]struct{}), aclUsers: make(map[uint32]struct{}), aclGroups: make(map[uint32]struct{}),
+	r := &run{options: o, started: time.Now(), late: make(chan lateCall, 1), silent: silentPaths(), uids: make(map[uint32]struct{}), gids: make(map[uint32]struct{}), aclUsers: make(map[uint32]struct{}), aclGroups: make(map[uint32]struct{}),
 		unfinished: make(map[*dirNode]struct{}), changes: changes{all: make(map[string]struct{}), waiting: make(map[string]struct{})}}
-	n.findShares()
+	r.findShares()
 	if o.ExcludeDir != "" {
 		if d, err := osfs.Open(o.ExcludeDir); err == nil {
-			_ = d.Stat("", &n.own) // after an error, the inode is 0, and excludes nothing
+			_ = d.Stat("", &r.cacheDir) // after an error, the inode is 0, and excludes nothing
 			d.Close()
 		}
 	}
-	return n
+	return r
 }
 
-// store walks, reads and stores everything. It returns the top directory.
-func (n *run) store() (*dirNode, error) {
+// walkAndStore walks, reads and stores everything. It returns the top directory.
+func (r *run) walkAndStore() (*dirNode, error) {
 	tasks := make(chan task, 256)
 	var readers sync.WaitGroup
-	for range max(2, n.st.Workers()) {
-		r := &reader{run: n, chunker: newChunker(n.st, n.w, &n.gate)}
-		n.readers = append(n.readers, r)
-		readers.Go(func() { n.w.Fail(r.loop(tasks)) })
+	for range max(2, r.store.Workers()) {
+		rd := &reader{run: r, chunker: newChunker(r.store, r.writer, &r.gate)}
+		r.readers = append(r.readers, rd)
+		readers.Go(func() { r.writer.Fail(rd.loop(tasks)) })
 	}
-	end := n.checkpoints()
-	sc := &scanner{run: n, tasks: tasks, ids: make(map[uint64]uint64)}
-	top, err := sc.scan(n.o.Parent)
-	n.counted.Store(true)
-	n.w.Fail(err)
+	end := r.checkpoints()
+	sc := &scanner{run: r, tasks: tasks, deviceIDs: make(map[uint64]uint64)}
+	top, err := sc.scan(r.options.Parent)
+	r.counted.Store(true)
+	r.writer.Fail(err)
 	close(tasks)
 	readers.Wait()
 	end()
-	if top != nil && n.o.Files == nil {
+	if top != nil && r.options.Files == nil {
 		top.dir.Close()
 	}
-	if err := n.w.Finish(); err != nil {
+	if err := r.writer.Finish(); err != nil {
 		return nil, err
 	}
 	return top, nil
 }
 
-// owner remembers an owner, because the snapshot contains the names of owners.
-func (n *run) owner(e *tree.Entry) {
-	n.gate.RLock()
-	defer n.gate.RUnlock()
-	n.uids[e.UID] = struct{}{}
-	n.gids[e.GID] = struct{}{}
+// noteOwner remembers an owner, because the snapshot contains the names of owners.
+func (r *run) noteOwner(e *tree.Entry) {
+	r.gate.RLock()
+	defer r.gate.RUnlock()
+	r.uids[e.UID] = struct{}{}
+	r.gids[e.GID] = struct{}{}
 }
 
-// aclOwners remembers the users and groups in ACLs.
-func (n *run) aclOwners(entries []tree.Entry) {
+// noteACLOwners remembers the users and groups in ACLs.
+func (r *run) noteACLOwners(entries []tree.Entry) {
 	note := func(ids map[uint32]struct{}) func(uint32) uint32 {
 		return func(id uint32) uint32 { ids[id] = struct{}{}; return id }
 	}
 	for i := range entries {
 		for _, x := range entries[i].Xattrs {
-			n.mu.Lock()
-			osfs.MapACL(x.Name, x.Value, note(n.aclUsers), note(n.aclGroups))
-			n.mu.Unlock()
+			r.mu.Lock()
+			osfs.MapACL(x.Name, x.Value, note(r.aclUsers), note(r.aclGroups))
+			r.mu.Unlock()
 		}
 	}
 }
 
-func (n *run) ownerNames() (users, groups map[uint32]string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	maps.Copy(n.aclUsers, n.uids)
-	maps.Copy(n.aclGroups, n.gids)
-	return names(n.aclUsers, osfs.UserName), names(n.aclGroups, osfs.GroupName)
+func (r *run) ownerNames() (users, groups map[uint32]string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.Copy(r.aclUsers, r.uids)
+	maps.Copy(r.aclGroups, r.gids)
+	return names(r.aclUsers, osfs.UserName), names(r.aclGroups, osfs.GroupName)
 }
 
 func names(ids map[uint32]struct{}, lookup func(uint32) string) map[uint32]string {
@@ -278,17 +278,17 @@ func names(ids map[uint32]struct{}, lookup func(uint32) string) map[uint32]strin
 	return out
 }
 
-func (n *run) statistics() report.Statistics {
-	return report.Statistics{Files: n.files.Load(), Dirs: n.dirs.Load(), Others: n.others.Load(), Bytes: n.allBytes.Load(),
-		New: n.fresh.Load(), Changed: n.changedFiles.Load(), Unchanged: n.unchangedFiles.Load(), Read: n.read.Load(),
-		Added: n.w.Added(), Uploaded: n.w.Uploaded(), Packs: n.w.Packs()}
+func (r *run) statistics() report.Statistics {
+	return report.Statistics{Files: r.files.Load(), Dirs: r.dirs.Load(), Others: r.others.Load(), Bytes: r.allBytes.Load(),
+		New: r.newFiles.Load(), Changed: r.changedFiles.Load(), Unchanged: r.unchangedFiles.Load(), Read: r.bytesRead.Load(),
+		Added: r.writer.Added(), Uploaded: r.writer.Uploaded(), Packs: r.writer.Packs()}
 }
 
-func (n *run) progress() report.Progress {
-	p := report.Progress{Phase: "store", Started: n.started, Files: n.doneFiles.Load(), Bytes: n.doneBytes.Load(),
-		AllFiles: n.allFiles.Load(), AllBytes: n.allBytes.Load(), Counted: n.counted.Load(),
-		Uploaded: n.w.Uploaded(), Failed: n.log.Failures()}
-	if d := n.current.Load(); d != nil {
+func (r *run) progress() report.Progress {
+	p := report.Progress{Phase: "store", Started: r.started, Files: r.doneFiles.Load(), Bytes: r.doneBytes.Load(),
+		AllFiles: r.allFiles.Load(), AllBytes: r.allBytes.Load(), Counted: r.counted.Load(),
+		Uploaded: r.writer.Uploaded(), Failed: r.log.Failures()}
+	if d := r.current.Load(); d != nil {
 		p.Current = d.path
 	}
 	return p
@@ -296,49 +296,49 @@ func (n *run) progress() report.Progress {
 
 // prevDir returns the entries of a directory in the previous snapshot. After an error it returns nothing, so the files
 // are read again.
-func (n *run) prevDir(id chunk.ID) []tree.Entry {
+func (r *run) prevDir(id chunk.ID) []tree.Entry {
 	entries, err := store.ReadDir(id, func(node chunk.ID) ([]tree.Entry, []tree.Branch, error) {
-		data, err := n.prevChunk(node)
+		data, err := r.prevChunk(node)
 		if err != nil {
 			return nil, nil, err
 		}
 		return tree.Decode(data)
 	})
 	if err != nil {
-		n.o.Log.Warn("a directory of the parent snapshot cannot be read", zap.Error(err))
+		r.options.Log.Warn("a directory of the parent snapshot cannot be read", zap.Error(err))
 		return nil
 	}
 	return entries
 }
 
 // prevChunk returns a node of a directory or a list of ids. It uses the cache if possible.
-func (n *run) prevChunk(id chunk.ID) ([]byte, error) {
-	if data := n.cachedNode(id); data != nil {
+func (r *run) prevChunk(id chunk.ID) ([]byte, error) {
+	if data := r.cachedNode(id); data != nil {
 		return data, nil
 	}
-	return n.st.Chunk(n.ctx, id, true)
+	return r.store.Chunk(r.ctx, id, true)
 }
 
 // cachedNode returns a node that an earlier run or this run has stored, or nil.
-func (n *run) cachedNode(id chunk.ID) []byte {
-	if data := n.prev.Node(id); data != nil {
+func (r *run) cachedNode(id chunk.ID) []byte {
+	if data := r.oldCache.Node(id); data != nil {
 		return data
 	}
-	if data := n.next.Node(id, n.st.Sum); data != nil {
+	if data := r.newCache.Node(id, r.store.Sum); data != nil {
 		return data
 	}
-	return n.st.CachedNode(id)
+	return r.store.CachedNode(id)
 }
 
 // cacheNode keeps a node for later runs. A full scan replaces the cache of its source. A scan of some paths only adds
 // its new nodes to the cache of the store, because the cache of the source is as large as all its directories.
-func (n *run) cacheNode(id chunk.ID, node []byte) {
+func (r *run) cacheNode(id chunk.ID, node []byte) {
 	switch {
-	case n.o.outer != nil:
-		n.o.outer.cacheNode(id, node)
-	case n.o.Touched != nil:
-		n.st.CacheNode(id, node)
+	case r.options.outer != nil:
+		r.options.outer.cacheNode(id, node)
+	case r.options.Touched != nil:
+		r.store.CacheNode(id, node)
 	default:
-		n.next.Add(id, node)
+		r.newCache.Add(id, node)
 	}
 }

@@ -14,22 +14,22 @@ type Shares interface {
 }
 
 // findShares reads the mount points that the scan leaves out.
-func (n *run) findShares() {
-	if n.o.Shares != nil && n.o.Files == nil {
-		n.shares.Store(new(n.o.Shares.Below(n.o.Path)))
+func (r *run) findShares() {
+	if r.options.Shares != nil && r.options.Files == nil {
+		r.shares.Store(new(r.options.Shares.Below(r.options.Path)))
 	}
 }
 
 // isShare reports whether the scan leaves out a name in dir, because a share is mounted there.
-func (n *run) isShare(dir *dirNode, name string) bool {
-	shares := n.shares.Load()
+func (r *run) isShare(dir *dirNode, name string) bool {
+	shares := r.shares.Load()
 	return shares != nil && len(*shares) > 0 && slices.Contains(*shares, tree.Join(dir.path, name))
 }
 
 // openedShare reports whether a share was mounted on the directory e in parent since the run began. autofs mounts a
 // share when its directory is opened.
 func (s *scanner) openedShare(parent *dirNode, e *tree.Entry, opened tree.SourceDir) bool {
-	if s.o.Shares == nil || s.o.Files != nil {
+	if s.options.Shares == nil || s.options.Files != nil {
 		return false
 	}
 
@@ -64,7 +64,7 @@ func (s *scanner) cloudOnly(n *dirNode, slot int, old *tree.Entry) error {
 
 	if e.Type == tree.Dir {
 		s.log.InCloud()
-		return s.lostDir(n, n.child(slot, e.Name), e, old, noDir{osfs.ErrInCloud})
+		return s.keepDir(n, n.child(slot, e.Name), e, old, noDir{osfs.ErrInCloud})
 	}
 
 	current := e.Size == old.Size && e.Mtime == old.Mtime
@@ -74,7 +74,7 @@ func (s *scanner) cloudOnly(n *dirNode, slot int, old *tree.Entry) error {
 		e.Flags |= tree.Changed
 	}
 
-	s.owner(e)
+	s.noteOwner(e)
 	s.files.Add(1)
 	s.allFiles.Add(1)
 	s.doneFiles.Add(1)

@@ -18,11 +18,11 @@ import (
 // [Run] abandons the goroutine that waits for the call, and begins again without the folder. The new attempt does not
 // read files again that are already stored.
 
-// patience is how long a system call may take, as a [time.Duration]. Tests make it shorter. It is atomic, because
+// callTimeout is how long a system call may take, as a [time.Duration]. Tests make it shorter. It is atomic, because
 // an abandoned call may still read it.
-var patience atomic.Int64
+var callTimeout atomic.Int64
 
-func init() { patience.Store(int64(5 * time.Minute)) }
+func init() { callTimeout.Store(int64(5 * time.Minute)) }
 
 const (
 	stopTime  = 10 * time.Second // how long a run that was stopped may wait for a system call
@@ -41,8 +41,8 @@ var silent = struct {
 	paths map[string]int // number of goroutines
 }{paths: make(map[string]int)}
 
-// leaveBehind records that path does not answer. When returned is closed, it removes this record.
-func leaveBehind(path string, returned <-chan struct{}) {
+// markSilent records that path does not answer. When returned is closed, it removes this record.
+func markSilent(path string, returned <-chan struct{}) {
 	count := func(more int) {
 		silent.Lock()
 		defer silent.Unlock()
@@ -63,9 +63,9 @@ func silentPaths() map[string]int {
 	return maps.Clone(silent.paths)
 }
 
-// answer returns the results of fn, which asks the file system for path. If they take too long, the error is errSilent.
+// withTimeout returns the results of fn, which asks the file system for path. If they take too long, the error is errSilent.
 // It does not wait after ctx is done.
-func answer[T any](ctx context.Context, path string, fn func() (T, error)) (T, error) {
+func withTimeout[T any](ctx context.Context, path string, fn func() (T, error)) (T, error) {
 	var none T
 	if silentPaths()[path] > 0 {
 		return none, errSilent
@@ -82,8 +82,8 @@ func answer[T any](ctx context.Context, path string, fn func() (T, error)) (T, e
 		return value, err
 	case <-ctx.Done():
 		return none, context.Cause(ctx)
-	case <-time.After(time.Duration(patience.Load())):
-		leaveBehind(path, returned)
+	case <-time.After(time.Duration(callTimeout.Load())):
+		markSilent(path, returned)
 		return none, errSilent
 	}
 }
@@ -96,15 +96,15 @@ type lateCall struct {
 
 // watch calls fn, which asks the source for a path. If fn takes too long, the run ends. watch has no time limit for
 // sources other than the file system, because they limit the time of each request.
-func (n *run) watch(path func() string, fn func()) {
-	if n.o.Files != nil {
+func (r *run) watch(path func() string, fn func()) {
+	if r.options.Files != nil {
 		fn()
 		return
 	}
 	returned := make(chan struct{})
-	timer := time.AfterFunc(time.Duration(patience.Load()), func() {
+	timer := time.AfterFunc(time.Duration(callTimeout.Load()), func() {
 		select {
-		case n.late <- lateCall{path(), returned}:
+		case r.late <- lateCall{path(), returned}:
 		default: // another call was reported first, and may be the cause
 		}
 	})
@@ -115,40 +115,40 @@ func (n *run) watch(path func() string, fn func()) {
 
 // wait returns nil when the run has ended. If a call of the source does not return, wait returns an error, and a Result
 // with what is already stored.
-func (n *run) wait(ended <-chan struct{}) (*Result, error) {
+func (r *run) wait(ended <-chan struct{}) (*Result, error) {
 	select {
 	case <-ended:
 		return nil, nil
-	case c := <-n.late:
-		return n.leave(c)
-	case <-n.ctx.Done():
+	case c := <-r.late:
+		return r.abandon(c)
+	case <-r.ctx.Done():
 	}
 	select {
 	case <-ended:
 		return nil, nil
 	case <-time.After(stopTime):
-		return &Result{run: n}, context.Cause(n.ctx)
+		return &Result{run: r}, context.Cause(r.ctx)
 	}
 }
 
-func (n *run) leave(c lateCall) (*Result, error) {
-	folder := n.mountOf(c.path)
-	n.o.Log.Warn("a folder does not answer: the backup goes on without it", zap.String("folder", folder))
-	leaveBehind(folder, c.returned)
-	r, err := n.draft()
+func (r *run) abandon(c lateCall) (*Result, error) {
+	folder := r.mountOf(c.path)
+	r.options.Log.Warn("a folder does not answer: the backup goes on without it", zap.String("folder", folder))
+	markSilent(folder, c.returned)
+	res, err := r.draft()
 	if err != nil {
-		r = &Result{run: n}
+		res = &Result{run: r}
 	}
-	n.w.Fail(errRestart)
-	return r, errRestart
+	r.writer.Fail(errRestart)
+	return res, errRestart
 }
 
 // mountOf returns the mount point of the file system that contains p. If nothing is mounted between the source and p,
 // it returns p.
-func (n *run) mountOf(p string) string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for d := range n.unfinished {
+func (r *run) mountOf(p string) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for d := range r.unfinished {
 		if d.path != path.Dir(p) {
 			continue
 		}
@@ -164,6 +164,6 @@ func (n *run) mountOf(p string) string {
 
 // IsFile reports whether a path is a file, or a symlink to one.
 func IsFile(ctx context.Context, path string) bool {
-	dir, err := answer(ctx, path, func() (bool, error) { return osfs.IsDir(path) })
+	dir, err := withTimeout(ctx, path, func() (bool, error) { return osfs.IsDir(path) })
 	return err == nil && !dir
 }

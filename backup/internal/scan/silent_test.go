@@ -99,7 +99,7 @@ func (f *fixture) mount(name string) *disk {
 // TestSilentDisk: if a mounted disk stops answering, its files stay as they were, and all others are saved. When the
 // disk answers again, the next run saves it.
 func TestSilentDisk(t *testing.T) {
-	defer patience.Store(patience.Load())
+	defer callTimeout.Store(callTimeout.Load())
 	for _, call := range []string{"list", "open", "read", "stat"} {
 		t.Run(call, func(t *testing.T) {
 			f := newFixture(t)
@@ -107,10 +107,10 @@ func TestSilentDisk(t *testing.T) {
 			f.write("z/file", "z")
 			d := f.mount("nas")
 			all := map[string]string{"a": "/", "a/file": "a", "nas": "/", "nas/one": "one", "nas/two": "two", "z": "/", "z/file": "z"}
-			patience.Store(int64(time.Minute))
+			callTimeout.Store(int64(time.Minute))
 			f.want(f.scan(), all)
 
-			patience.Store(int64(300 * time.Millisecond))
+			callTimeout.Store(int64(300 * time.Millisecond))
 			d.hangs.Store(call)
 			f.write("z/file", "new")
 			f.write("z/other", "new")
@@ -130,7 +130,7 @@ func TestSilentDisk(t *testing.T) {
 			for len(silentPaths()) > 0 {
 				time.Sleep(time.Millisecond)
 			}
-			patience.Store(int64(time.Minute))
+			callTimeout.Store(int64(time.Minute))
 			if r := f.scan(); r.Partial {
 				t.Errorf("files still fail after the disk answers again: %v", r.Report.Failed)
 			}
@@ -140,8 +140,8 @@ func TestSilentDisk(t *testing.T) {
 
 // TestSilentSource: if the whole source does not answer, the run fails.
 func TestSilentSource(t *testing.T) {
-	defer patience.Store(patience.Load())
-	patience.Store(int64(300 * time.Millisecond))
+	defer callTimeout.Store(callTimeout.Load())
+	callTimeout.Store(int64(300 * time.Millisecond))
 	f := newFixture(t)
 	d := f.mount("nas")
 	f.src = filepath.Join(f.src, "nas")

@@ -100,7 +100,7 @@ var errTarget = errors.New("backups are stored here: they cannot contain themsel
 
 // isTarget reports whether a directory is one of this machine's targets. file is the name of the file
 // that identifies a target.
-func (n *run) isTarget(d tree.SourceDir, file string) bool {
+func (r *run) isTarget(d tree.SourceDir, file string) bool {
 	b, err := readSmall(d, file, 1<<20)
-	return err == nil && osfs.IsTarget(b, n.o.Targets)
+	return err == nil && osfs.IsTarget(b, r.options.Targets)
 }

@@ -18,7 +18,7 @@ import (
 )
 
 // An SQLite database X is incomplete without X-wal and X-journal. So one reader reads X and these logs, again and
-// again, until [dbState.sound] proves that they fit together. The logs have no slots in their directory. They are
+// again, until [dbState.consistentWith] proves that they fit together. The logs have no slots in their directory. They are
 // kept in dirNode.logs and change together with X, so no snapshot and no checkpoint contains X with the logs of
 // another time. X-shm is never saved.
 
@@ -123,7 +123,7 @@ func (s *scanner) findDatabases(n *dirNode, names []string) {
 		}
 		if n.touches(db) && slices.ContainsFunc(logs, func(l tree.Entry) bool { return !s.stored(&l) }) {
 			logs, n.previous = nil, slices.DeleteFunc(n.previous, func(e tree.Entry) bool { return e.Name == db })
-			n.before = chunk.ID{}
+			n.previousID = chunk.ID{}
 		}
 		n.logs.Store(db, logs)
 	}
@@ -151,10 +151,10 @@ func (s *scanner) sameLogs(n *dirNode, name string) bool {
 
 // isDatabase reports whether a file must be read as a database.
 func isDatabase(t task) bool {
-	e := &t.n.entries[t.slot]
-	_, is := t.n.logsOf(e.Name)
-	if !is && e.Size > 0 && e.Size%512 == 0 && t.n.onDisk() { // a database consists of whole pages
-		is, _ = osfs.IsDatabase(e.Name, t.n.head) // reading the file reports the error
+	e := &t.node.entries[t.slot]
+	_, is := t.node.logsOf(e.Name)
+	if !is && e.Size > 0 && e.Size%512 == 0 && t.node.onDisk() { // a database consists of whole pages
+		is, _ = osfs.IsDatabase(e.Name, t.node.head) // reading the file reports the error
 	}
 	return is
 }
@@ -165,9 +165,9 @@ type dbState struct {
 	files  [3]tree.Entry // see dbFiles and statFile
 }
 
-// look reads the header of the log before it looks at X. Otherwise, SQLite may overwrite the log in between, and the
+// statDatabase reads the header of the log before it looks at X. Otherwise, SQLite may overwrite the log in between, and the
 // content of X in the last backup would not fit the log.
-func (n *dirNode) look(name string) (s dbState, err error) {
+func (n *dirNode) statDatabase(name string) (s dbState, err error) {
 	if s.header, err = n.head(name + osfs.WAL); errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
@@ -179,12 +179,12 @@ func (n *dirNode) look(name string) (s dbState, err error) {
 
 func (s *dbState) hasWAL() bool { return bytes.HasPrefix(s.header, osfs.Magic[osfs.WAL]) }
 
-// sound reports whether files that were read between two states form a sound database.
+// consistentWith reports whether files that were read between two states form a consistent database.
 //
 // Without a log, nothing may change. With a log, X may change. Until SQLite overwrites the log from its start, it only
 // copies pages from the log to X. The log was read after X, so it contains these pages, and SQLite takes them from
 // there.
-func (s *dbState) sound(after *dbState) bool {
+func (s *dbState) consistentWith(after *dbState) bool {
 	for i, suffix := range dbFiles {
 		a, b := &s.files[i], &after.files[i]
 		mayChange := s.hasWAL() && suffix != osfs.Journal
@@ -195,14 +195,14 @@ func (s *dbState) sound(after *dbState) bool {
 	return bytes.Equal(s.header, after.header)
 }
 
-// database reads a database with its logs. If no attempt gives a sound copy, the last sound version stays. If there is
+// database reads a database with its logs. If no attempt gives a consistent copy, the last consistent version stays. If there is
 // none, database saves the last attempt.
 func (r *reader) database(t task) error {
-	e := &t.n.entries[t.slot]
-	path := tree.Join(t.n.path, e.Name)
-	hasSound := t.old != nil && t.old.Flags&(tree.Missing|tree.Changed) == 0 && r.stored(t.old)
+	e := &t.node.entries[t.slot]
+	path := tree.Join(t.node.path, e.Name)
+	hasConsistent := t.old != nil && t.old.Flags&(tree.Missing|tree.Changed) == 0 && r.stored(t.old)
 	for attempt := 1; attempt <= databaseAttempts; attempt++ {
-		force := attempt == databaseAttempts && !hasSound
+		force := attempt == databaseAttempts && !hasConsistent
 		c, err := r.copyDatabase(t, attempt > 1, force)
 		if stop := context.Cause(r.ctx); stop != nil {
 			return stop
@@ -210,17 +210,17 @@ func (r *reader) database(t task) error {
 		if err != nil {
 			return r.unreadable(t, err)
 		}
-		if !c.sound && force {
+		if !c.consistent && force {
 			c.files[0].Flags |= tree.Changed
 			r.unstable.Store(true)
 			r.log.Busy(report.Busy{Path: path})
 		}
-		if c.sound || force {
+		if c.consistent || force {
 			return r.endTask(func() error { return r.accept(t, c) })
 		}
 		r.sleep(time.Duration(attempt) * racy)
 	}
-	logs, _ := t.n.logsOf(e.Name)
+	logs, _ := t.node.logsOf(e.Name)
 	busy := report.Busy{Path: path}
 	for _, old := range append([]tree.Entry{*t.old}, logs...) {
 		if at := time.Unix(old.Mtime.Sec, 0); at.After(busy.Version) {
@@ -229,10 +229,10 @@ func (r *reader) database(t task) error {
 	}
 	r.log.Busy(busy)
 	return r.endTask(func() error {
-		t.n.logs.Store(e.Name, logs)
+		t.node.logs.Store(e.Name, logs)
 		r.allBytes.Add(t.old.Size - e.Size)
 		*e = *t.old
-		return r.finish(t.n, t.slot)
+		return r.finish(t.node, t.slot)
 	})
 }
 
@@ -246,21 +246,21 @@ func (r *reader) sleep(d time.Duration) {
 
 // dbCopy is the result of one attempt to read a database.
 type dbCopy struct {
-	dbState             // before reading, so that the next backup notices changes during the attempt
-	content [3]*content // nil: the file does not exist, or X is as in the last backup
-	sound   bool
+	dbState                // before reading, so that the next backup notices changes during the attempt
+	content    [3]*content // nil: the file does not exist, or X is as in the last backup
+	consistent bool
 }
 
-// copyDatabase reads the files of a database once. Unless force is true, it stops when the copy cannot be sound any
+// copyDatabase reads the files of a database once. Unless force is true, it stops when the copy cannot be consistent any
 // more. The lock is no part of the proof. It only makes success likely.
 func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
-	name, dir := t.n.entries[t.slot].Name, t.n.dir.(watchedDir)
+	name, dir := t.node.entries[t.slot].Name, t.node.dir.(watchedDir)
 	if lock {
 		var release func()
 		dir.ask(name, func() { release = dir.source.(logHolder).HoldLog(name) })
 		defer dir.ask(name, release)
 	}
-	before, err := t.n.look(name)
+	before, err := t.node.statDatabase(name)
 	if err != nil {
 		return nil, err
 	}
@@ -269,15 +269,15 @@ func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
 	}
 	c = &dbCopy{before, [3]*content{}, true}
 	check := func() {
-		now, err := t.n.look(name)
-		c.sound = c.sound && err == nil && before.sound(&now)
+		now, err := t.node.statDatabase(name)
+		c.consistent = c.consistent && err == nil && before.consistentWith(&now)
 	}
-	if wait := max(unsettled(&before.files[0], time.Now()), unsettled(&before.files[2], time.Now())); wait > 0 && !before.hasWAL() {
+	if wait := max(racyFor(&before.files[0], time.Now()), racyFor(&before.files[2], time.Now())); wait > 0 && !before.hasWAL() {
 		r.sleep(wait) // until then, a write might not change the times
 		check()
 	}
 	began := time.Now()
-	for i := 0; i < len(dbFiles) && (c.sound || force); i++ {
+	for i := 0; i < len(dbFiles) && (c.consistent || force); i++ {
 		e := &c.files[i]
 		mayReuse := i == 0 && t.old != nil && !t.reread
 		if e.Type == 0 || (mayReuse && r.unchanged(e, t.old)) {
@@ -285,13 +285,13 @@ func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
 		}
 		e.Name, c.content[i] = name+dbFiles[i], r.beginFile(t)
 		if err := r.readPart(e, dbFiles[i]); i > 0 && errors.Is(err, fs.ErrNotExist) {
-			c.sound, c.content[i] = false, nil
+			c.consistent, c.content[i] = false, nil
 		} else if err == errAttached {
-			c.sound = false
+			c.consistent = false
 		} else if err != nil {
 			return nil, err
 		}
-		r.distrust(e, began)
+		r.clearRacyCtime(e, began)
 		check()
 	}
 	check()
@@ -302,26 +302,26 @@ func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
 // journal. Where this path does not exist, SQLite takes the half-written database as it is.
 var errAttached = errors.New("several databases change together")
 
-// readPart reads one file of a database into r.at, and sets the size and the attributes of e.
+// readPart reads one file of a database into r.reading, and sets the size and the attributes of e.
 func (r *reader) readPart(e *tree.Entry, suffix string) error {
-	c := r.at
-	f, err := c.n.dir.File(e.Name)
+	c := r.reading
+	f, err := c.node.dir.File(e.Name)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	if err := f.Details(e); err != nil {
-		r.log.Warn(tree.Join(c.n.path, e.Name), err)
+		r.log.Warn(tree.Join(c.node.path, e.Name), err)
 	}
 	if suffix == "" {
-		e.Size, err = r.content(c, f, e.Size, math.MaxInt64)
+		e.Size, err = r.readContent(c, f, e.Size, math.MaxInt64)
 		return err
 	}
 	var now tree.Entry // a log may grow faster than it is read
 	if err := f.Stat(&now); err != nil {
 		return err
 	}
-	e.Size, err = r.content(c, f, now.Size, now.Size)
+	e.Size, err = r.readContent(c, f, now.Size, now.Size)
 	if magic := osfs.Magic[suffix]; err == nil && suffix == osfs.Journal && hasAt(f, 0, magic) && hasAt(f, e.Size-int64(len(magic)), magic) {
 		return errAttached
 	}
@@ -339,23 +339,23 @@ func hasAt(f tree.SourceFile, off int64, want []byte) bool {
 
 // accept replaces the entries of a database. The caller holds the gate, so a checkpoint sees all of them or none.
 func (r *reader) accept(t task, c *dbCopy) (err error) {
-	e := &t.n.entries[t.slot]
+	e := &t.node.entries[t.slot]
 	logs := make([]tree.Entry, 0, len(dbFiles)) // never moves in memory
 	for i, log := range c.content[1:] {
 		if log != nil {
 			logs = append(logs, c.files[1+i])
 			log.log, log.valid = &logs[len(logs)-1], true
 			log.log.Flags, log.log.Device = 0, 0
-			t.n.left.Add(1)
+			t.node.pending.Add(1)
 			err = errors.Join(err, log.ChunkDone())
 		}
 	}
-	t.n.logs.Store(e.Name, logs)
+	t.node.logs.Store(e.Name, logs)
 	r.describe(e, &c.files[0], c.files[0].Size)
-	t.n.volume.forgetInode(e)
+	t.node.volume.forgetInode(e)
 	if c.content[0] == nil {
 		reuse(e, t.old)
-		return errors.Join(err, r.finish(t.n, t.slot))
+		return errors.Join(err, r.finish(t.node, t.slot))
 	}
 	c.content[0].valid = true
 	return errors.Join(err, c.content[0].ChunkDone())

@@ -97,12 +97,12 @@ func (n *dirNode) continues(prev *tree.Entry) bool {
 	}
 
 	// A refresh must be quick, and the run around it scans the rest.
-	if n.run.o.outer != nil {
+	if n.run.options.outer != nil {
 		return true
 	}
 
 	self := n.self()
-	return prev != nil && !n.lost && self.Inode == prev.Inode && self.Flags == prev.Flags
+	return prev != nil && !n.unreadable && self.Inode == prev.Inode && self.Flags == prev.Flags
 }
 
 // Difference describes how the result of a scan differs from an earlier tree.
@@ -122,9 +122,9 @@ const maxDifferent = 10_000
 // them has. Call it before Commit or Abort.
 func (r *Result) Since(old *tree.Entry, count bool, read func(chunk.ID) ([]byte, error)) (Difference, error) {
 	c := &comparison{result: r, read: read, counts: count}
-	err := c.dirs(r.run.o.Path, old.Subtree, r.Root.Subtree)
+	err := c.dirs(r.run.options.Path, old.Subtree, r.Root.Subtree)
 	if len(c.Paths) > maxDifferent {
-		c.Paths = []string{r.run.o.Path}
+		c.Paths = []string{r.run.options.Path}
 	}
 	return c.Difference, err
 }

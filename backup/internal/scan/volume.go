@@ -32,7 +32,7 @@ func (s *scanner) volumeOf(path string, dir tree.SourceDir) (v volume) {
 	if disk, ok := diskOf(dir); ok {
 		v.kind = disk.Kind()
 	}
-	v.round = s.o.Reread.Volume(path, !v.kind.HasChangeTime())
+	v.round = s.options.Reread.Volume(path, !v.kind.HasChangeTime())
 	return v
 }
 
@@ -58,25 +58,25 @@ func (n *dirNode) due(e *tree.Entry) bool {
 }
 
 // compareReread compares a complete file with the last backup, if it was read although it looked unchanged.
-func (n *run) compareReread(t task) {
+func (r *run) compareReread(t task) {
 	if !t.reread {
 		return
 	}
 
 	// The file may have changed in the ordinary way since the scanner saw it. With other holes, the same content has
 	// other chunks.
-	e := &t.n.entries[t.slot]
+	e := &t.node.entries[t.slot]
 	if !sameMeta(e, t.old) || e.Size != t.old.Size || !slices.Equal(e.Holes, t.old.Holes) {
 		return
 	}
 
 	if slices.Equal(e.Content, t.old.Content) {
-		n.changedFiles.Add(-1)
-		n.unchangedFiles.Add(1)
+		r.changedFiles.Add(-1)
+		r.unchangedFiles.Add(1)
 		return
 	}
 
-	path := tree.Join(t.n.path, e.Name)
-	n.log.Differed(path)
-	n.o.Reread.Differs(path)
+	path := tree.Join(t.node.path, e.Name)
+	r.log.Differed(path)
+	r.options.Reread.Differs(path)
 }

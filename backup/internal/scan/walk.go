@@ -21,46 +21,46 @@ import (
 // and gives changed ones to the readers.
 type scanner struct {
 	*run
-	tasks chan<- task
-	ids   map[uint64]uint64
+	tasks     chan<- task
+	deviceIDs map[uint64]uint64
 }
 
 // task is a file to be read, or a directory whose entries the scanner has all seen.
 type task struct {
-	n    *dirNode
-	slot int         // of the file; seen: the directory n itself
+	node *dirNode
+	slot int         // of the file; allSeen: the directory itself
 	old  *tree.Entry // in the previous snapshot, or nil
 
 	reread bool // the file looks the same as old
 }
 
-const seen = -1
+const allSeen = -1
 
 // dirNode is an incomplete directory.
 type dirNode struct {
-	run    *run
-	parent *dirNode
-	slot   int    // in parent.entries
-	path   string // absolute
-	rel    string // relative to the path in Options; patterns match against it
-	dir    tree.SourceDir
-	dev    uint64
-	volume volume
-	users  atomic.Int32 // number of users of dir: the scanner and files to be read
-	left   atomic.Int32 // number of incomplete children, plus one until the scanner has seen all
+	run     *run
+	parent  *dirNode
+	slot    int    // in parent.entries
+	path    string // absolute
+	rel     string // relative to the path in Options; patterns match against it
+	dir     tree.SourceDir
+	dev     uint64
+	volume  volume
+	users   atomic.Int32 // number of users of dir: the scanner and files to be read
+	pending atomic.Int32 // number of incomplete children, plus one until the scanner has seen all
 
-	names    []string // one for each entry
-	entries  []tree.Entry
-	busy     []bool     // entries that were seen but are incomplete
-	reached  int        // number of entries that were seen
-	top      tree.Entry // entry of the root, which has no parent
-	previous []tree.Entry
-	before   chunk.ID // of the directory whose entries are previous; zero if one of them was dropped
-	logs     sync.Map // by the name of each SQLite database: the entries of its logs, a []tree.Entry
-	rules    ignore.Rules
-	only     string  // if not empty, the source is only this file of the directory
-	touched  *branch // if not nil, scan only these entries and keep the others
-	lost     bool    // the directory cannot be read or is not mounted; missing entries stay as they were
+	names      []string // one for each entry
+	entries    []tree.Entry
+	busy       []bool     // entries that were seen but are incomplete
+	reached    int        // number of entries that were seen
+	top        tree.Entry // entry of the root, which has no parent
+	previous   []tree.Entry
+	previousID chunk.ID // of the directory whose entries are previous; zero if one of them was dropped
+	logs       sync.Map // by the name of each SQLite database: the entries of its logs, a []tree.Entry
+	rules      ignore.Rules
+	only       string  // if not empty, the source is only this file of the directory
+	touched    *branch // if not nil, scan only these entries and keep the others
+	unreadable bool    // the directory cannot be read or is not mounted; missing entries stay as they were
 }
 
 // release closes the directory after its last use. The top stays open until the run ends, because it
@@ -74,7 +74,7 @@ func (n *dirNode) release() {
 // childDone is called once for each complete child, and once by the scanner. The last call completes
 // the directory.
 func (n *dirNode) childDone() error {
-	if n.left.Add(-1) > 0 {
+	if n.pending.Add(-1) > 0 {
 		return nil
 	}
 	return n.run.complete(n)
@@ -109,35 +109,35 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 	top.dir = watchedDir{top.dir, s.run, top.path}
 	err := top.dir.Stat("", &top.top)
 	if err == nil && top.only == "" {
-		err = s.mounted(top, prev)
+		err = s.checkMounted(top, prev)
 	}
 	if err != nil {
 		return top, fmt.Errorf("reading %s: %w", top.path, err)
 	}
 	top.dev, top.top.Name, top.top.Device = top.top.Device, "root", 0
-	s.ids[top.dev] = 0
+	s.deviceIDs[top.dev] = 0
 	top.volume = s.volumeOf(top.path, top.dir)
 	top.volume.forgetInode(&top.top)
-	if s.o.Touched != nil {
-		top.touched = touched(top.path, s.o.Touched)
+	if s.options.Touched != nil {
+		top.touched = touched(top.path, s.options.Touched)
 	}
-	return top, s.dir(top, prev)
+	return top, s.scanDir(top, prev)
 }
 
 // open opens the top directory: the path itself, or the directory of a single file.
-func (n *run) open(top *dirNode) error {
-	p := n.o.Path
-	top.dir, top.path = n.o.Files, p
-	top.rules = append(ignore.Folder(p, n.o.Exclude), ignore.New(n.o.Private)...)
+func (r *run) open(top *dirNode) error {
+	p := r.options.Path
+	top.dir, top.path = r.options.Files, p
+	top.rules = append(ignore.Folder(p, r.options.Exclude), ignore.New(r.options.Private)...)
 	if top.dir != nil {
 		return nil
 	}
-	dir, err := answer(n.ctx, p, func() (bool, error) { return osfs.IsDir(p) })
+	dir, err := withTimeout(r.ctx, p, func() (bool, error) { return osfs.IsDir(p) })
 	if err == nil {
 		if !dir {
 			top.path, top.only, top.rules = path.Dir(p), path.Base(p), nil
 		}
-		top.dir, err = answer(n.ctx, top.path, func() (tree.SourceDir, error) {
+		top.dir, err = withTimeout(r.ctx, top.path, func() (tree.SourceDir, error) {
 			if !dir {
 				return openFileDir(p)
 			}
@@ -151,22 +151,22 @@ func (n *run) open(top *dirNode) error {
 	return nil
 }
 
-// dir scans an open directory, depth first.
-func (s *scanner) dir(n *dirNode, prev *tree.Entry) error {
+// scanDir scans an open directory, depth first.
+func (s *scanner) scanDir(n *dirNode, prev *tree.Entry) error {
 	n.users.Store(1)
-	n.left.Store(1)
-	if ok, err := s.entries(n, prev); !ok {
+	n.pending.Store(1)
+	if ok, err := s.scanEntries(n, prev); !ok {
 		go n.release()
 		return err
 	}
-	return s.give(task{n: n, slot: seen})
+	return s.sendTask(task{node: n, slot: allSeen})
 }
 
-// entries scans the entries of a directory. ok is false after an error, and if the directory has vanished.
-func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
+// scanEntries scans the entries of a directory. ok is false after an error, and if the directory has vanished.
+func (s *scanner) scanEntries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 	s.dirs.Add(1)
 	self := n.self()
-	same := prev != nil && (n.lost || sameMeta(self, prev))
+	same := prev != nil && (n.unreadable || sameMeta(self, prev))
 	if same {
 		self.Xattrs = prev.Xattrs
 	} else if err := n.dir.Details("", self); err != nil {
@@ -177,13 +177,13 @@ func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 	}
 	if prev != nil {
 		n.previous = s.prevDir(prev.Subtree)
-		n.before = prev.Subtree
+		n.previousID = prev.Subtree
 	}
 	names, err := s.names(n)
 	if errors.Is(err, errTarget) && n.parent == nil {
 		return false, fmt.Errorf("%s: %w", n.path, err)
 	}
-	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.lost && !s.mustStay(prev)
+	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.unreadable && !s.mustStay(prev)
 	if errors.Is(err, errTarget) || vanished {
 		*self = tree.Entry{}
 		s.dirs.Add(-1)
@@ -191,7 +191,7 @@ func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 		// This needs no gate: the scanner has not passed the slot, so it cannot complete the parent either.
 		return false, n.parent.done(n.slot)
 	}
-	if err != nil || n.lost {
+	if err != nil || n.unreadable {
 		names = s.namesBefore(n, prev, names, err)
 	}
 	if !n.continues(prev) {
@@ -215,7 +215,7 @@ func (s *scanner) entries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
 		if at < len(n.previous) && n.previous[at].Name == name {
 			old = &n.previous[at]
 		}
-		if err := s.entry(n, i, name, old, described(i)); err != nil {
+		if err := s.scanEntry(n, i, name, old, described(i)); err != nil {
 			return false, err
 		}
 		n.advance(i)
@@ -238,7 +238,7 @@ func (s *scanner) names(n *dirNode) ([]string, error) {
 		case osfs.IsTargetFile(name) && s.isTarget(n.dir, name):
 			s.newlyLeftOut(n.path, n.previous)
 			return nil, errTarget
-		case s.o.ExcludeCaches && name == osfs.CacheTag && isCache(n.dir):
+		case s.options.ExcludeCaches && name == osfs.CacheTag && isCache(n.dir):
 			s.newlyLeftOut(n.path, slices.DeleteFunc(slices.Clone(n.previous), func(e tree.Entry) bool { return e.Name == name }))
 			return []string{name}, nil
 		}
@@ -247,9 +247,9 @@ func (s *scanner) names(n *dirNode) ([]string, error) {
 }
 
 // newlyLeftOut reports a directory if a rule leaves out content that the last backup contains.
-func (n *run) newlyLeftOut(path string, previous []tree.Entry) {
+func (r *run) newlyLeftOut(path string, previous []tree.Entry) {
 	if len(previous) > 0 {
-		n.log.LeftOut(path)
+		r.log.LeftOut(path)
 	}
 }
 
@@ -316,9 +316,9 @@ func (n *dirNode) touches(name string) bool {
 	return ok
 }
 
-// entry completes the entry of one name. err says why it could not be described. If the Type stays 0, the snapshot will
+// scanEntry completes the entry of one name. err says why it could not be described. If the Type stays 0, the snapshot will
 // not contain the name.
-func (s *scanner) entry(n *dirNode, slot int, name string, old *tree.Entry, err error) error {
+func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, err error) error {
 	e := &n.entries[slot]
 	if !n.touches(name) {
 		if old != nil {
@@ -335,7 +335,7 @@ func (s *scanner) entry(n *dirNode, slot int, name string, old *tree.Entry, err 
 	}
 	if err != nil {
 		*e = tree.Entry{}
-		if errors.Is(err, fs.ErrNotExist) && !n.lost && n.only == "" {
+		if errors.Is(err, fs.ErrNotExist) && !n.unreadable && n.only == "" {
 			return s.vanished(n, slot, name, old)
 		}
 		return s.keep(n, slot, name, old, err)
@@ -361,23 +361,23 @@ func (s *scanner) entry(n *dirNode, slot int, name string, old *tree.Entry, err 
 	if e.InCloud {
 		return s.cloudOnly(n, slot, old)
 	}
-	s.owner(e)
+	s.noteOwner(e)
 	n.volume.forgetInode(e)
 	switch e.Type {
 	case tree.Dir:
-		return s.subdir(n, n.child(slot, name), e, dev, old)
+		return s.scanSubdir(n, n.child(slot, name), e, dev, old)
 	case tree.File:
-		return s.file(n, slot, e, old)
+		return s.scanFile(n, slot, e, old)
 	default:
 		s.others.Add(1)
-		s.special(n, e, old)
+		s.scanSpecial(n, e, old)
 		return nil
 	}
 }
 
 // child returns a node for a name, which need not be a directory.
 func (n *dirNode) child(slot int, name string) *dirNode {
-	c := &dirNode{run: n.run, parent: n, slot: slot, path: tree.Join(n.path, name), rules: n.rules, rel: tree.Join(n.rel, name), lost: n.lost}
+	c := &dirNode{run: n.run, parent: n, slot: slot, path: tree.Join(n.path, name), rules: n.rules, rel: tree.Join(n.rel, name), unreadable: n.unreadable}
 	c.volume = n.volume
 	if n.touched != nil {
 		c.touched = n.touched.children[name]
@@ -390,22 +390,22 @@ func (s *scanner) excluded(n *dirNode, e *tree.Entry) bool {
 		return false
 	}
 	dir := e.Type == tree.Dir
-	if dir && e.Inode != 0 && e.Inode == s.own.Inode && e.Device == s.own.Device {
+	if dir && e.Inode != 0 && e.Inode == s.cacheDir.Inode && e.Device == s.cacheDir.Device {
 		return true
 	}
-	if s.o.ExcludeLarger > 0 && e.Type == tree.File && e.Size > s.o.ExcludeLarger {
+	if s.options.ExcludeLarger > 0 && e.Type == tree.File && e.Size > s.options.ExcludeLarger {
 		return true
 	}
 	return n.rules.Match(tree.Join(n.rel, e.Name), dir)
 }
 
-func (s *scanner) subdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree.Entry) error {
-	if dev != n.dev && (s.o.OneFileSystem || osfs.Snapshots(child.path, dev)) { // otherwise, each backup would contain all older snapshots
+func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree.Entry) error {
+	if dev != n.dev && (s.options.OneFileSystem || osfs.Snapshots(child.path, dev)) { // otherwise, each backup would contain all older snapshots
 		if old != nil && old.Count > 0 {
 			s.log.LeftOut(child.path)
 		}
 		e.Flags, e.Device = e.Flags&^tree.Mounted, 0 // for the backup, it is an ordinary empty directory
-		return s.empty(n, e)
+		return s.storeEmptyDir(n, e)
 	}
 	dir, err := n.dir.Dir(e.Name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -417,7 +417,7 @@ func (s *scanner) subdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree
 	}
 	if err != nil {
 		s.log.Failed(child.path, err)
-		return s.lostDir(n, child, e, old, noDir{err})
+		return s.keepDir(n, child, e, old, noDir{err})
 	}
 	if s.openedShare(n, e, dir) {
 		s.leaveShare(child.path, e, old)
@@ -430,7 +430,7 @@ func (s *scanner) subdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree
 	}
 	if s.unmounted(e, old) {
 		s.log.Failed(child.path, errUnmounted)
-		return s.lostDir(n, child, e, old, dir)
+		return s.keepDir(n, child, e, old, dir)
 	}
 	return s.enter(n, child, dir, old)
 }
@@ -439,25 +439,25 @@ func (s *scanner) subdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree
 func (s *scanner) enter(n, child *dirNode, dir tree.SourceDir, old *tree.Entry) error {
 	child.dir = dir
 	n.busy[child.slot] = true
-	n.left.Add(1)
-	return s.dir(child, old)
+	n.pending.Add(1)
+	return s.scanDir(child, old)
 }
 
-// empty stores a directory without its content.
-func (s *scanner) empty(n *dirNode, e *tree.Entry) (err error) {
+// storeEmptyDir stores a directory without its content.
+func (s *scanner) storeEmptyDir(n *dirNode, e *tree.Entry) (err error) {
 	s.gate.RLock()
 	defer s.gate.RUnlock()
 	e.Subtree, err = tree.Encode(nil, s.storeNode)
 	return err
 }
 
-// file decides whether a file must be read.
-func (s *scanner) file(n *dirNode, slot int, e *tree.Entry, old *tree.Entry) error {
+// scanFile decides whether a file must be read.
+func (s *scanner) scanFile(n *dirNode, slot int, e *tree.Entry, old *tree.Entry) error {
 	s.files.Add(1)
 	s.allFiles.Add(1)
 	s.allBytes.Add(e.Size)
 	if old == nil {
-		s.fresh.Add(1)
+		s.newFiles.Add(1)
 	}
 	n.volume.round.Count(e.Size)
 
@@ -473,9 +473,9 @@ func (s *scanner) file(n *dirNode, slot int, e *tree.Entry, old *tree.Entry) err
 		s.changedFiles.Add(1)
 	}
 	n.busy[slot] = true
-	n.left.Add(1)
+	n.pending.Add(1)
 	n.users.Add(1)
-	return s.give(task{n: n, slot: slot, old: old, reread: same})
+	return s.sendTask(task{node: n, slot: slot, old: old, reread: same})
 }
 
 // reuse gives an unchanged file the content that it has in the last backup.
@@ -484,13 +484,13 @@ func reuse(e, old *tree.Entry) {
 	e.Flags |= old.Flags & (tree.Indirect | tree.Noise)
 }
 
-// give gives a task to the readers. They release the directory.
-func (s *scanner) give(t task) error {
+// sendTask gives a task to the readers. They release the directory.
+func (s *scanner) sendTask(t task) error {
 	select {
 	case s.tasks <- t:
 		return nil
 	case <-s.ctx.Done():
-		t.n.release()
+		t.node.release()
 		return context.Cause(s.ctx)
 	}
 }
@@ -504,12 +504,12 @@ func sameMeta(e, old *tree.Entry) bool {
 
 // unchanged reports whether a file looks the same as in old, and the repository still has its content. Device numbers
 // do not count, because they change on overlayfs, in btrfs snapshots, and when a disk is plugged in again.
-func (s *run) unchanged(e, old *tree.Entry) bool {
-	return e.Size == old.Size && sameMeta(e, old) && s.stored(old)
+func (r *run) unchanged(e, old *tree.Entry) bool {
+	return e.Size == old.Size && sameMeta(e, old) && r.stored(old)
 }
 
-// special adds an entry without content: a symlink, device or FIFO.
-func (s *scanner) special(n *dirNode, e, old *tree.Entry) {
+// scanSpecial adds an entry without content: a symlink, device or FIFO.
+func (s *scanner) scanSpecial(n *dirNode, e, old *tree.Entry) {
 	if old != nil && sameMeta(e, old) {
 		e.Xattrs, e.Target = old.Xattrs, old.Target
 		return
@@ -521,7 +521,7 @@ func (s *scanner) special(n *dirNode, e, old *tree.Entry) {
 	} else if err != nil {
 		s.log.Warn(tree.Join(n.path, e.Name), err)
 	}
-	s.distrust(e, time.Now())
+	s.clearRacyCtime(e, time.Now())
 }
 
 // The clock of a file system may be coarse. If a file changed only a moment before it was read, it may change again and
@@ -531,16 +531,16 @@ const (
 	racyCoarse = 2 * time.Second // FAT, sshfs and some ext4 store times in units of one or two seconds
 )
 
-// distrust clears the change time if the file changed just before it was read. Then the next run reads
+// clearRacyCtime clears the change time if the file changed just before it was read. Then the next run reads
 // it again.
-func (s *run) distrust(e *tree.Entry, began time.Time) {
-	if unsettled(e, began) > 0 {
+func (r *run) clearRacyCtime(e *tree.Entry, began time.Time) {
+	if racyFor(e, began) > 0 {
 		e.Ctime = tree.Time{}
 	}
 }
 
-// unsettled returns for how long after now a write to a file might not change its times.
-func unsettled(e *tree.Entry, now time.Time) time.Duration {
+// racyFor returns for how long after now a write to a file might not change its times.
+func racyFor(e *tree.Entry, now time.Time) time.Duration {
 	coarse := racy
 	if e.Ctime.Nsec == 0 {
 		coarse = racyCoarse

@@ -23,7 +23,7 @@ func TestDistrust(t *testing.T) {
 		{Sec: 998}:               true,
 	} {
 		e := tree.Entry{Ctime: ctime}
-		new(run).distrust(&e, began)
+		new(run).clearRacyCtime(&e, began)
 		if got := e.Ctime == ctime; got != trusted {
 			t.Errorf("%+v: trusted %t", ctime, got)
 		}
