@@ -14,7 +14,8 @@ const (
 // signatures begin the formats whose first bytes would otherwise look random.
 var signatures = []string{
 	// Archives and compressed files.
-	"\x1f\x8b\x08", "\x28\xb5\x2f\xfd", "\xfd7zXZ", "7z\xbc\xaf", "BZh", "PK\x03\x04", "Rar!", "\x04\x22\x4d\x18", "PACK",
+	"\x1f\x8b\x08", "\x28\xb5\x2f\xfd", "\xfd7zXZ", "7z\xbc\xaf", "BZh", "PK\x03\x04", "Rar!",
+	"\x04\x22\x4d\x18", "PACK",
 	// Streams of zlib.
 	"\x78\x01", "\x78\x5e", "\x78\x9c", "\x78\xda",
 	// Pictures, documents and fonts.

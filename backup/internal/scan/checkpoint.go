@@ -43,6 +43,7 @@ func (r *run) opened(d *dirNode) {
 	defer r.gate.RUnlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if d.parent == nil {
 		r.top = d
 	}
@@ -62,6 +63,7 @@ func (r *run) checkpoints() (end func()) {
 	if r.options.Checkpoint == nil {
 		return func() {}
 	}
+
 	quit := make(chan struct{})
 	var work sync.WaitGroup
 	loop := func(every time.Duration, stop <-chan struct{}, save func() error) {
@@ -82,12 +84,17 @@ func (r *run) checkpoints() (end func()) {
 			}
 		}
 	}
+
 	every := cmp.Or(r.options.Every, checkpointEvery)
 	work.Go(func() { loop(every, r.options.Stop, r.checkpoint) })
 	work.Go(func() { loop(min(every, lookForChanges), nil, r.saveChanged) })
-	return func() { close(quit); work.Wait() }
+	return func() {
+		close(quit)
+		work.Wait()
+	}
 }
 
+// warn logs the error of a checkpoint, unless the run has ended.
 func (r *run) warn(err error) {
 	if err != nil && r.ctx.Err() == nil {
 		r.options.Log.Warn("a checkpoint could not be written: the backup goes on", zap.Error(err))
@@ -110,31 +117,38 @@ func (r *run) noteChanges() {
 	}
 	for _, p := range r.options.Changed() {
 		if len(r.changes.all) < maxChanged {
-			r.changes.all[p], r.changes.waiting[p] = struct{}{}, struct{}{}
+			r.changes.all[p] = struct{}{}
+			r.changes.waiting[p] = struct{}{}
 		}
 	}
 }
 
 // checkpoint publishes what the run has stored so far.
 func (r *run) checkpoint() error {
-	c := &r.changes
-	c.Lock()
-	c.saved = nil
-	c.Unlock()
+	changes := &r.changes
+	changes.Lock()
+	changes.saved = nil
+	changes.Unlock()
+
 	res, err := r.draft()
 	if err != nil {
 		return err
 	}
-	c.Lock()
+
+	changes.Lock()
 	r.noteChanges()
-	all := slices.Collect(maps.Keys(c.all))
-	c.Unlock()
-	if err := r.refresh(r.ctx, res, all); err != nil { // may take long, so saveChanged may run meanwhile
+	changed := slices.Collect(maps.Keys(changes.all))
+	changes.Unlock()
+
+	// This may take long, so saveChanged may run meanwhile.
+	if err := r.refresh(r.ctx, res, changed); err != nil {
 		return err
 	}
-	c.Lock()
-	defer c.Unlock()
-	if err := r.refresh(r.ctx, res, c.saved); err != nil {
+
+	// The checkpoint must not have older versions than those that saveChanged has published meanwhile.
+	changes.Lock()
+	defer changes.Unlock()
+	if err := r.refresh(r.ctx, res, changes.saved); err != nil {
 		return err
 	}
 	return r.publish(res)
@@ -155,11 +169,13 @@ func (r *run) saveChanged() error {
 	c := &r.changes
 	c.Lock()
 	defer c.Unlock()
+
 	r.noteChanges()
 	paths := c.smallFiles(r.ctx)
 	if len(paths) == 0 {
 		return nil
 	}
+
 	res := Result{run: r, Incomplete: true, Partial: true}
 	switch {
 	case c.last != nil:
@@ -170,6 +186,7 @@ func (r *run) saveChanged() error {
 	if err := r.refresh(r.ctx, &res, paths); err != nil {
 		return err
 	}
+
 	c.saved = append(c.saved, paths...)
 	return r.publish(&res)
 }
@@ -177,22 +194,25 @@ func (r *run) saveChanged() error {
 // smallFileBytes is how much a slow line sends in about a minute.
 const smallFileBytes = 8 << 20
 
-// smallFiles returns changed files that are small, such as letters. It returns the smallest files first, and only as many
-// as a slow line can send in a minute. The next full checkpoint saves large files and directories.
+// smallFiles returns changed files that are small, such as letters. It returns the smallest files first, and only as
+// many as a slow line can send in a minute. The next full checkpoint saves large files and directories.
 func (c *changes) smallFiles(ctx context.Context) (paths []string) {
 	sizes := make(map[string]int64, len(c.waiting))
 	for p := range c.waiting {
-		e, err := withTimeout(ctx, p, func() (tree.Entry, error) { return osfs.Stat(p) }) // a deleted file has size 0
+		// A deleted file has size 0.
+		e, err := withTimeout(ctx, p, func() (tree.Entry, error) { return osfs.Stat(p) })
 		if err == nil && (e.Type == tree.Dir || e.Size > smallFileBytes) {
 			delete(c.waiting, p)
 			continue
 		}
 		sizes[p] = e.Size
 	}
-	order := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int { return cmp.Or(cmp.Compare(sizes[a], sizes[b]), cmp.Compare(a, b)) })
+
+	smallestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(sizes[a], sizes[b]), cmp.Compare(a, b)) }
 	var sum int64
-	for _, p := range order {
-		if sum += sizes[p]; sum > smallFileBytes {
+	for _, p := range slices.SortedFunc(maps.Keys(sizes), smallestFirst) {
+		sum += sizes[p]
+		if sum > smallFileBytes {
 			break
 		}
 		delete(c.waiting, p)
@@ -206,26 +226,42 @@ func (r *run) refresh(ctx context.Context, res *Result, paths []string) error {
 	if len(paths) == 0 {
 		return nil
 	}
-	o := *r.options
-	o.Parent, o.Touched = &res.Root, paths
-	if res.Root.Type == 0 { // a first backup without a checkpoint
-		o.Parent = nil
+
+	options := *r.options
+	options.outer = r
+	options.Touched = paths
+	options.Parent = &res.Root
+	if res.Root.Type == 0 {
+		// This is a first backup without a checkpoint.
+		options.Parent = nil
 	}
-	o.Trees, o.Checkpoint, o.Changed, o.Stop, o.Progress = "", nil, nil, nil, nil
-	o.Reread = nil
-	o.outer = r
-	now, err := Run(ctx, r.store, o)
+	options.Trees = ""
+	options.Checkpoint = nil
+	options.Changed = nil
+	options.Stop = nil
+	options.Progress = nil
+	options.Reread = nil
+
+	now, err := Run(ctx, r.store, options)
 	defer now.Abort()
 	if err != nil {
 		return err
 	}
-	users, groups := maps.Clone(now.Users), maps.Clone(now.Groups)
-	maps.Copy(users, res.Users)
-	maps.Copy(groups, res.Groups)
-	res.Root, res.Single, res.Users, res.Groups = now.Root, now.Single, users, groups
+
+	res.Root = now.Root
+	res.Single = now.Single
+	res.Users = mergeNames(now.Users, res.Users)
+	res.Groups = mergeNames(now.Groups, res.Groups)
 	res.Partial = res.Partial || now.Partial
 	res.Report.AddErrors(&now.Report)
 	return nil
+}
+
+// mergeNames returns a copy of base, with the names of preferred added.
+func mergeNames(base, preferred map[uint32]string) map[uint32]string {
+	all := maps.Clone(base)
+	maps.Copy(all, preferred)
+	return all
 }
 
 // draft stores the part of the source that the run has seen so far. All chunks of the Result are durable and in the
@@ -236,85 +272,111 @@ func (r *run) draft() (*Result, error) {
 	if err := context.Cause(r.ctx); err != nil {
 		return nil, err
 	}
-	res := &Result{run: r, Incomplete: true, Partial: true}
-	for _, x := range r.readers {
-		if err := x.chunker.flush(); err != nil {
+
+	// Workers complete files and directories, too. Once they are idle, nothing changes.
+	for _, reader := range r.readers {
+		if err := reader.chunker.flush(); err != nil {
 			return nil, err
 		}
 	}
 	if err := r.writer.Drain(); err != nil {
 		return nil, err
 	}
-	for _, x := range r.readers {
-		if x.reading != nil {
-			lists, err := tree.Lists(x.reading.ids(), r.storeNode)
-			if err != nil {
-				return nil, err
-			}
-			res.Beside = append(res.Beside, lists...)
-		}
-	}
-	open := make(map[*dirNode]map[int]*dirNode)
-	for d := range r.unfinished {
-		if d.parent != nil {
-			if open[d.parent] == nil {
-				open[d.parent] = make(map[int]*dirNode)
-			}
-			open[d.parent][d.slot] = d
-		}
-	}
 	if r.top == nil {
 		return nil, errors.New("the source was not opened yet")
 	}
-	root, err := r.draftDir(r.top, open)
+
+	halfRead, err := r.storeHalfRead()
+	if err != nil {
+		return nil, err
+	}
+	root, err := r.draftDir(r.top, r.unfinishedChildren())
 	if err != nil {
 		return nil, err
 	}
 	if err := r.writer.Flush(); err != nil {
 		return nil, err
 	}
-	res.Root, res.Single = root, r.top.only != ""
+
+	res := &Result{run: r, Incomplete: true, Partial: true, Root: root, Single: r.top.only != "", Beside: halfRead}
 	res.Users, res.Groups = r.ownerNames()
 	res.Report = r.log.Report(r.statistics())
 	return res, nil
 }
 
+// storeHalfRead stores lists of the chunks of the files that are being read. The caller has locked the gate.
+func (r *run) storeHalfRead() ([]chunk.ID, error) {
+	var all []chunk.ID
+	for _, reader := range r.readers {
+		if reader.reading == nil {
+			continue
+		}
+		lists, err := tree.Lists(reader.reading.ids(), r.storeNode)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, lists...)
+	}
+	return all, nil
+}
+
+// unfinishedChildren returns the incomplete directories, by parent and slot. The caller has locked the gate.
+func (r *run) unfinishedChildren() map[*dirNode]map[int]*dirNode {
+	children := make(map[*dirNode]map[int]*dirNode)
+	for d := range r.unfinished {
+		if d.parent == nil {
+			continue
+		}
+		if children[d.parent] == nil {
+			children[d.parent] = make(map[int]*dirNode)
+		}
+		children[d.parent][d.slot] = d
+	}
+	return children
+}
+
 // draftDir stores a directory with the entries that are complete. All other entries are as in the last backup.
-func (r *run) draftDir(d *dirNode, open map[*dirNode]map[int]*dirNode) (tree.Entry, error) {
+func (r *run) draftDir(d *dirNode, children map[*dirNode]map[int]*dirNode) (tree.Entry, error) {
 	self := *d.self()
-	if _, busy := r.unfinished[d]; !busy { // only possible for the top
+	if _, unfinished := r.unfinished[d]; !unfinished {
+		// Only the top can be complete here.
 		return self, nil
 	}
+
 	entries := make([]tree.Entry, 0, len(d.names))
 	for slot, name := range d.names {
-		if child := open[d][slot]; child != nil {
-			e, err := r.draftDir(child, open)
+		child := children[d][slot]
+		complete := slot < d.reached && !d.busy[slot]
+		switch {
+		case child != nil:
+			e, err := r.draftDir(child, children)
 			if err != nil {
 				return self, err
 			}
 			entries = append(entries, e)
-			continue
-		}
-		if slot < d.reached && !d.busy[slot] {
+		case complete:
 			if d.entries[slot].Type != 0 {
 				entries = append(entries, d.entries[slot])
 			}
-			continue
-		}
-		if old := find(d.previous, name); old != nil {
-			entries = append(entries, *old)
+		default:
+			if old := find(d.previous, name); old != nil {
+				entries = append(entries, *old)
+			}
 		}
 	}
+
 	err := r.encode(d, &self, entries)
 	return self, err
 }
 
 // find returns the entry with a name, or nil. entries are in the order of their names.
 func find(entries []tree.Entry, name string) *tree.Entry {
-	if i, ok := slices.BinarySearchFunc(entries, name, func(e tree.Entry, name string) int { return strings.Compare(e.Name, name) }); ok {
-		return &entries[i]
+	byName := func(e tree.Entry, name string) int { return strings.Compare(e.Name, name) }
+	i, found := slices.BinarySearchFunc(entries, name, byName)
+	if !found {
+		return nil
 	}
-	return nil
+	return &entries[i]
 }
 
 // storeNode stores a node of a directory, and caches it for the next run.

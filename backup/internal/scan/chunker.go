@@ -33,9 +33,16 @@ type chunker struct {
 }
 
 func newChunker(st *store.Store, w *store.Writer, gate *sync.RWMutex) *chunker {
-	cut := st.Cutter()
-	piece := min(cmp.Or(st.Piece(), pieceSize), cut.Params().Max)
-	return &chunker{writer: w, gate: gate, cutter: cut, window: make([]byte, cut.Params().Max*3/2), segmentSize: st.Segment(), piece: piece}
+	cutter := st.Cutter()
+	largest := cutter.Params().Max
+	return &chunker{
+		writer:      w,
+		gate:        gate,
+		cutter:      cutter,
+		window:      make([]byte, largest*3/2),
+		segmentSize: st.Segment(),
+		piece:       min(cmp.Or(st.Piece(), pieceSize), largest),
+	}
 }
 
 // chunkIDs collects the ids of a file's chunks in their order.
@@ -63,12 +70,17 @@ func isPaged(head []byte) bool {
 func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 	var size int64  // number of bytes read
 	var rest []byte // the part of the window that is not cut yet
-	for ended := false; ; {
+	ended := false
+	for {
 		if !ended && len(rest) < c.cutter.Params().Max {
 			at := copy(c.window, rest)
 			n, err := fill(src, c.window[at:])
-			rest, size = c.window[:at+n], size+int64(n)
-			if ended = err == io.EOF; err != nil && !ended { // an error that only wraps io.EOF is a failure
+			rest = c.window[:at+n]
+			size += int64(n)
+
+			// An error that only wraps io.EOF is a failure.
+			ended = err == io.EOF
+			if err != nil && !ended {
 				return err
 			}
 		}
@@ -101,7 +113,9 @@ func (c *chunker) nextBorder(data []byte, file *cursor) int {
 // fill reads until b is full or src returns an error. Unlike [io.ReadFull], it never replaces the error: otherwise, a
 // connection that breaks with [io.ErrUnexpectedEOF] would look like the end of a file.
 func fill(src io.Reader, b []byte) (n int, err error) {
-	const atOnce = 1 << 20 // Linux refuses to read files in /proc/sys with a buffer of 4 MiB
+	// Linux refuses to read files in /proc/sys with a buffer of 4 MiB.
+	const atOnce = 1 << 20
+
 	for n < len(b) && err == nil {
 		var k int
 		k, err = src.Read(b[n:min(n+atOnce, len(b))])
@@ -116,36 +130,43 @@ func (c *chunker) addChunk(data []byte, small bool, ids chunkIDs) error {
 
 	c.gate.RLock()
 	defer c.gate.RUnlock()
+
 	if !small {
-		j := store.NewJob(flat)
-		j.Add(data, ids.next(data), ids)
-		return c.writer.Submit(j)
+		job := store.NewJob(flat)
+		job.Add(data, ids.next(data), ids)
+		return c.writer.Submit(job)
 	}
-	j := &c.small[0]
+
+	kind := 0
 	if flat {
-		j = &c.small[1]
+		kind = 1
 	}
-	if *j != nil && ((*j).Size()+len(data) > c.segmentSize || (*j).Len() >= filesPerSegment) {
-		if err := c.submit(j); err != nil {
+	job := c.small[kind]
+	full := job != nil && (job.Size()+len(data) > c.segmentSize || job.Len() >= filesPerSegment)
+	if full {
+		if err := c.submit(kind); err != nil {
 			return err
 		}
 	}
-	if *j == nil {
-		*j = store.NewJob(flat)
+
+	if c.small[kind] == nil {
+		c.small[kind] = store.NewJob(flat)
 	}
-	(*j).Add(data, ids.next(data), ids)
+	c.small[kind].Add(data, ids.next(data), ids)
 	return nil
 }
 
 // flush submits the segments of small files, although they are not full. In a run, the caller holds the gate.
 func (c *chunker) flush() error {
-	return errors.Join(c.submit(&c.small[0]), c.submit(&c.small[1]))
+	return errors.Join(c.submit(0), c.submit(1))
 }
 
-func (c *chunker) submit(j **store.Job) error {
-	full := *j
-	if *j = nil; full == nil {
+// submit gives the segment c.small[kind] to the workers, if there is one.
+func (c *chunker) submit(kind int) error {
+	job := c.small[kind]
+	if job == nil {
 		return nil
 	}
-	return c.writer.Submit(full)
+	c.small[kind] = nil
+	return c.writer.Submit(job)
 }

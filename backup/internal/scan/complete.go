@@ -18,13 +18,19 @@ func (r *run) complete(d *dirNode) error {
 	if err := context.Cause(r.ctx); err != nil {
 		return err
 	}
+
 	self := d.self()
 	d.entries = slices.DeleteFunc(d.entries, func(e tree.Entry) bool { return e.Type == 0 })
 	if err := r.encode(d, self, d.entries); err != nil {
 		return err
 	}
+
 	r.closed(d)
-	d.names, d.entries, d.busy, d.previous = nil, nil, nil, nil
+	d.names = nil
+	d.entries = nil
+	d.busy = nil
+	d.previous = nil
+
 	if d.parent == nil {
 		return nil
 	}
@@ -35,15 +41,11 @@ func (r *run) complete(d *dirNode) error {
 func (r *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err error) {
 	entries = d.withLogs(entries)
 	r.noteACLOwners(entries)
+
 	self.Subtree, err = tree.Encode(entries, r.storeNode)
-	if errors.Is(err, tree.ErrFormat) { // a file system has reported something impossible
-		entries = slices.DeleteFunc(slices.Clone(entries), func(e tree.Entry) bool {
-			err := e.Check()
-			if err != nil {
-				r.log.Failed(tree.Join(d.path, e.Name), fmt.Errorf("cannot be stored: %w", err))
-			}
-			return err != nil
-		})
+	if errors.Is(err, tree.ErrFormat) {
+		// A file system has reported something impossible.
+		entries = r.withoutInvalid(d, entries)
 		self.Subtree, err = tree.Encode(entries, r.storeNode)
 	}
 	self.Size, self.Count = Totals(entries)
@@ -53,9 +55,21 @@ func (r *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err er
 
 	// The list is also empty if the previous directory could not be read.
 	if r.options.Differs != nil && len(d.previous) > 0 && self.Subtree != d.previousID {
-		r.options.Differs(tree.Listing{ID: d.previousID, Entries: d.previous}, tree.Listing{ID: self.Subtree, Entries: entries})
+		old := tree.Listing{ID: d.previousID, Entries: d.previous}
+		r.options.Differs(old, tree.Listing{ID: self.Subtree, Entries: entries})
 	}
 	return nil
+}
+
+// withoutInvalid returns a copy of entries without those that the format cannot store, and reports these.
+func (r *run) withoutInvalid(d *dirNode, entries []tree.Entry) []tree.Entry {
+	return slices.DeleteFunc(slices.Clone(entries), func(e tree.Entry) bool {
+		err := e.Check()
+		if err != nil {
+			r.log.Failed(tree.Join(d.path, e.Name), fmt.Errorf("cannot be stored: %w", err))
+		}
+		return err != nil
+	})
 }
 
 // Totals returns the size of all files in and below a directory, and the number of entries. If sparse files are so
@@ -63,14 +77,15 @@ func (r *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err er
 func Totals(entries []tree.Entry) (size int64, count uint64) {
 	count = uint64(len(entries))
 	for i := range entries {
-		switch e := &entries[i]; e.Type {
-		case tree.Dir:
+		e := &entries[i]
+		if e.Type == tree.Dir {
 			count += e.Count
-			fallthrough
-		case tree.File:
-			if size += e.Size; size < 0 {
-				size = math.MaxInt64
-			}
+		}
+		if e.Type == tree.Dir || e.Type == tree.File {
+			size += e.Size
+		}
+		if size < 0 {
+			size = math.MaxInt64
 		}
 	}
 	return size, count
@@ -114,6 +129,7 @@ func (c *content) next(data []byte) *chunk.ID {
 		c.blocks = append(c.blocks, make([]chunk.ID, 0, size))
 		last++
 	}
+
 	b := c.blocks[last]
 	c.blocks[last] = b[:len(b)+1]
 	return &c.blocks[last][len(b)]
@@ -136,7 +152,7 @@ func (c *content) ChunkDone() error {
 
 // fileDone completes a file whose ids are all known.
 func (r *run) fileDone(c *content) error {
-	e := cmp.Or(c.log, &c.node.entries[c.slot])
+	e := cmp.Or(c.log, c.entry())
 	e.Holes = c.holes
 	markNoise(e, c.noise)
 	if err := e.SetContent(c.ids(), r.storeNode); err != nil {

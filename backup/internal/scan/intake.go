@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"coffer/backup/internal/chunk"
@@ -58,26 +59,34 @@ func (in *Intake) File(e *tree.Entry, body io.Reader) (err error) {
 	if err != nil {
 		return err
 	}
+
 	markNoise(e, content.noise)
 	return e.SetContent(content.ids, in.node)
 }
 
 // extents stores the data between the holes of e.
 func (in *Intake) extents(e *tree.Entry, body io.Reader, content *knownIDs) error {
+	// An empty hole at the end of the file ends the last extent.
+	holes := append(slices.Clip(e.Holes), tree.Hole{Off: e.Size})
+
 	var file cursor
-	for _, hole := range append(e.Holes[:len(e.Holes):len(e.Holes)], tree.Hole{Off: e.Size}) {
+	for _, hole := range holes {
 		err := in.chunker.add(io.LimitReader(body, hole.Off-file.offset), &file, content)
-		if err == nil && file.offset != hole.Off {
-			err = fmt.Errorf("%q ends after %d bytes, its size is %d: %w", e.Name, file.offset, e.Size, io.ErrUnexpectedEOF)
-		}
 		if err != nil {
 			return err
 		}
+		if file.offset != hole.Off {
+			return fmt.Errorf("%q ends after %d bytes, its size is %d: %w",
+				e.Name, file.offset, e.Size, io.ErrUnexpectedEOF)
+		}
 		file.offset = hole.Off + hole.Len
 	}
-	if extra, err := io.ReadFull(body, make([]byte, 1)); extra > 0 {
+
+	extra, err := io.ReadFull(body, make([]byte, 1))
+	if extra > 0 {
 		return fmt.Errorf("%q is longer than its size of %d bytes", e.Name, e.Size)
-	} else if err != io.EOF {
+	}
+	if err != io.EOF {
 		return err
 	}
 	return nil

@@ -18,22 +18,27 @@ import (
 var (
 	errUnmounted   = errors.New("is not a mount point any more; it stays as in the last backup")
 	errUnreachable = errors.New("cannot be mounted: its server or disk may be offline; it stays as in the last backup")
-	errMountGone   = errors.New("was a mount point, and is gone; it stays as in the last backup. If it is gone for good: coffer backup --accept")
+	errMountGone   = errors.New("was a mount point, and is gone; it stays as in the last backup. " +
+		"If it is gone for good: coffer backup --accept")
 )
 
 // KeepsMounts reports whether the result has the old files of a mount that is out of reach.
 func (r *Result) KeepsMounts() bool {
 	reasons := []string{errUnmounted.Error(), errUnreachable.Error(), errMountGone.Error()}
-	return slices.ContainsFunc(r.Report.Failed, func(f report.FileError) bool { return slices.Contains(reasons, f.Err) })
+	isMount := func(f report.FileError) bool { return slices.Contains(reasons, f.Err) }
+	return slices.ContainsFunc(r.Report.Failed, isMount)
 }
 
 // keepContent gives the unreadable file e the content of old. If there is no stored content, e gets the flag Missing.
 func (r *run) keepContent(e, old *tree.Entry) {
 	if old == nil || old.Flags&tree.Missing != 0 || !r.stored(old) {
 		e.Flags |= tree.Missing
-		e.Size, e.Content, e.Holes = 0, nil, nil
+		e.Size = 0
+		e.Content = nil
+		e.Holes = nil
 		return
 	}
+
 	*e = *old
 	e.Flags |= tree.Changed
 }
@@ -102,8 +107,10 @@ func automounted(n *dirNode, dir tree.SourceDir, e *tree.Entry, dev uint64) uint
 var ErrUnmounted = errors.New("its disk may not be mounted")
 
 // checkMounted returns an error for a path that was a mount point and is not one any more.
-func (s *scanner) checkMounted(top *dirNode, prev *tree.Entry) error {
-	if prev != nil && prev.Flags&tree.Mounted != 0 && top.top.Flags&tree.Mounted == 0 && !s.options.AllowUnmounted {
+func (s *scanner) checkMounted(root *dirNode, prev *tree.Entry) error {
+	wasMounted := prev != nil && prev.Flags&tree.Mounted != 0
+	isMounted := root.self().Flags&tree.Mounted != 0
+	if wasMounted && !isMounted && !s.options.AllowUnmounted {
 		return fmt.Errorf("is not a mount point any more: %w", report.ErrUnmounted)
 	}
 	return nil
@@ -111,8 +118,11 @@ func (s *scanner) checkMounted(top *dirNode, prev *tree.Entry) error {
 
 // stored reports whether the repository has all data of a file of the previous snapshot.
 func (r *run) stored(old *tree.Entry) bool {
-	if all := r.store.HasAll(old.Content); !all || old.Flags&tree.Indirect == 0 {
-		return all
+	if !r.store.HasAll(old.Content) {
+		return false
+	}
+	if old.Flags&tree.Indirect == 0 {
+		return true
 	}
 
 	// The scan does not store the lists of an unchanged file again, so it must cache them here.
@@ -133,6 +143,7 @@ func (s *scanner) keepDir(n, child *dirNode, e, old *tree.Entry, dir tree.Source
 		e.Flags |= tree.Missing
 		return errors.Join(dir.Close(), s.storeEmptyDir(n, e))
 	}
+
 	*e = *old
 	if !n.unreadable {
 		e.Flags |= tree.Changed
@@ -165,9 +176,13 @@ func (s *scanner) namesBefore(n *dirNode, prev *tree.Entry, names []string, err 
 		self.Flags |= tree.Changed
 		s.log.Failed(n.path, err)
 	}
-	if err != nil && len(n.previous) == 0 && (prev == nil || prev.Count > 0) {
-		self.Flags = self.Flags&^tree.Changed | tree.Missing
+
+	wasEmpty := prev != nil && prev.Count == 0
+	if err != nil && len(n.previous) == 0 && !wasEmpty {
+		self.Flags &^= tree.Changed
+		self.Flags |= tree.Missing
 	}
+
 	for i := range n.previous {
 		names = append(names, n.previous[i].Name)
 	}
@@ -184,39 +199,49 @@ func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err e
 	if old == nil || n.rules.Match(child.rel, old.Type == tree.Dir) {
 		return nil
 	}
+
 	e := &n.entries[slot]
 	*e = *old
 	s.noteOwner(e)
+
 	switch e.Type {
 	case tree.Dir:
 		return s.keepDir(n, child, e, old, noDir{err})
 	case tree.File:
-		if s.keepContent(e, old); e.Flags&tree.Missing != 0 {
-			break
+		s.keepContent(e, old)
+		if e.Flags&tree.Missing != 0 {
+			return nil
 		}
 		if n.unreadable {
-			e.Flags = old.Flags // the unreadable directory has the flag Changed already
+			// The directory has the flag Changed already.
+			e.Flags = old.Flags
 		}
-		s.files.Add(1)
-		s.allFiles.Add(1)
-		s.doneFiles.Add(1)
-		s.allBytes.Add(e.Size)
-		s.doneBytes.Add(e.Size)
+		s.countKept(e)
 	default:
 		s.others.Add(1)
 	}
 	return nil
 }
 
+// countKept counts a file that stays as in the last backup.
+func (s *scanner) countKept(e *tree.Entry) {
+	s.files.Add(1)
+	s.allFiles.Add(1)
+	s.doneFiles.Add(1)
+	s.allBytes.Add(e.Size)
+	s.doneBytes.Add(e.Size)
+}
+
 // device returns a number for a file system: a hash of the path where the walk first meets it. Unlike the kernel's
 // number, it stays the same after a restart of the machine.
 func (s *scanner) device(dev uint64, path string) uint64 {
-	n, ok := s.deviceIDs[dev]
-	if !ok {
-		h := fnv.New32a()
-		h.Write([]byte(path))
-		n = uint64(h.Sum32())
-		s.deviceIDs[dev] = n
+	if id, ok := s.deviceIDs[dev]; ok {
+		return id
 	}
-	return n
+
+	hash := fnv.New32a()
+	hash.Write([]byte(path))
+	id := uint64(hash.Sum32())
+	s.deviceIDs[dev] = id
+	return id
 }

@@ -37,26 +37,36 @@ func look(ctx context.Context, o Options, visit func(*tree.Entry)) (report.LeftO
 	l := &looker{scanner: &scanner{run: newRun(&o)}, visit: visit}
 	l.run.ctx = ctx
 	l.result.Biggest = []report.LeftOutPath{}
+
 	top := &dirNode{run: l.run}
 	if err := l.open(top); err != nil {
-		if l.result.Partial = ctx.Err() != nil; l.result.Partial {
-			err = nil
+		if ctx.Err() != nil {
+			l.result.Partial = true
+			return l.result, nil
 		}
 		return l.result, err
 	}
 	if o.Files == nil {
 		defer top.dir.Close()
 	}
+
 	var e tree.Entry
 	if err := top.dir.Stat("", &e); err != nil {
 		return l.result, fmt.Errorf("reading %s: %w", top.path, err)
 	}
 	top.dev = e.Device
 	l.look(top)
+
 	l.result.Partial = ctx.Err() != nil
-	slices.SortStableFunc(l.result.Biggest, bigger)
-	l.result.Biggest = l.result.Biggest[:min(len(l.result.Biggest), maxBiggest)]
+	l.keepBiggest()
 	return l.result, nil
+}
+
+// keepBiggest sorts the paths that are left out, and keeps only the biggest ones.
+func (l *looker) keepBiggest() {
+	paths := l.result.Biggest
+	slices.SortStableFunc(paths, bigger)
+	l.result.Biggest = paths[:min(len(paths), maxBiggest)]
 }
 
 func bigger(a, b report.LeftOutPath) int {
@@ -77,38 +87,55 @@ func (l *looker) look(n *dirNode) {
 	if err != nil {
 		return
 	}
+
 	for _, name := range all {
 		if l.ctx.Err() != nil {
 			return
 		}
 		var e tree.Entry
-		if l.isShare(n, name) || n.dir.Stat(name, &e) != nil || e.Type == 0 || e.InCloud {
+		if !l.stat(n, name, &e) {
 			continue
 		}
+
 		e.Name = name
 		child := n.child(0, name)
 		_, isKept := slices.BinarySearch(kept, name)
+		isMountPoint := e.Type == tree.Dir && e.Device != n.dev
 		switch {
 		case !isKept || l.excluded(n, &e):
 			l.leave(n, child, &e)
-		case e.Type == tree.Dir && e.Device != n.dev && osfs.Snapshots(child.path, e.Device):
+		case isMountPoint && osfs.Snapshots(child.path, e.Device):
 			l.result.Snapshots = append(l.result.Snapshots, child.path)
-		case e.Type == tree.Dir && l.options.OneFileSystem && e.Device != n.dev:
+		case isMountPoint && l.options.OneFileSystem:
 			l.leave(n, child, &e)
 		case e.Type == tree.Dir:
-			if child.dir, err = n.dir.Dir(name); err == nil {
-				child.dev = e.Device
-				if !l.openedShare(n, &e, child.dir) {
-					l.look(child)
-				}
-				child.dir.Close()
-			}
+			l.lookInside(n, child, &e)
 		case l.visit != nil:
 			l.visit(&e)
 		default:
 			l.result.Saved++
 			l.result.Size += fileSize(&e)
 		}
+	}
+}
+
+// stat describes a name in n, and reports whether it counts. Shares, files in the cloud and unreadable names do not.
+func (l *looker) stat(n *dirNode, name string, e *tree.Entry) bool {
+	return !l.isShare(n, name) && n.dir.Stat(name, e) == nil && e.Type != 0 && !e.InCloud
+}
+
+// lookInside opens child, which is the directory e in n, and counts its files.
+func (l *looker) lookInside(n, child *dirNode, e *tree.Entry) {
+	dir, err := n.dir.Dir(e.Name)
+	if err != nil {
+		return
+	}
+	defer dir.Close()
+
+	child.dir = dir
+	child.dev = e.Device
+	if !l.openedShare(n, e, dir) {
+		l.look(child)
 	}
 }
 
@@ -122,14 +149,16 @@ func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
 	if p.Dir {
 		l.count(n, e.Name, &p)
 	} else {
-		p.Files, p.Bytes = 1, fileSize(e)
+		p.Files = 1
+		p.Bytes = fileSize(e)
 	}
+
 	l.result.Places++
 	l.result.Files += p.Files
 	l.result.Bytes += p.Bytes
-	if l.result.Biggest = append(l.result.Biggest, p); len(l.result.Biggest) == 4*maxBiggest {
-		slices.SortStableFunc(l.result.Biggest, bigger)
-		l.result.Biggest = l.result.Biggest[:maxBiggest]
+	l.result.Biggest = append(l.result.Biggest, p)
+	if len(l.result.Biggest) == 4*maxBiggest {
+		l.keepBiggest()
 	}
 }
 
@@ -139,20 +168,22 @@ func (l *looker) count(up *dirNode, name string, p *report.LeftOutPath) {
 	if err != nil {
 		return
 	}
-	n := &dirNode{path: tree.Join(up.path, name), dir: d}
 	defer d.Close()
 	names, err := d.Names()
 	if err != nil {
 		return
 	}
+
+	n := &dirNode{path: tree.Join(up.path, name), dir: d}
 	for _, name := range names {
 		if l.ctx.Err() != nil {
 			return
 		}
 		var e tree.Entry
-		if l.isShare(n, name) || d.Stat(name, &e) != nil || e.Type == 0 || e.InCloud {
+		if !l.stat(n, name, &e) {
 			continue
 		}
+
 		if e.Type == tree.Dir {
 			l.count(n, name, p)
 			continue

@@ -67,7 +67,7 @@ func (l *links) join(e *tree.Entry) (_ *link, first bool) {
 
 // lead offers a content that has been read to the other names, unless the file has changed since the scanner saw it.
 func (c *content) lead(l *link) {
-	e := &c.node.entries[c.slot]
+	e := c.entry()
 	sameVersion := e.Inode == l.key.inode && e.Size == l.key.size && e.Mtime == l.key.mtime
 	if sameVersion && e.Flags&tree.Changed == 0 {
 		l.usable = true
@@ -115,7 +115,7 @@ func (l *link) complete(e *tree.Entry) []task {
 
 // copyLink completes a follower of a complete link.
 func (r *run) copyLink(l *link, t task) error {
-	e := &t.node.entries[t.slot]
+	e := t.entry()
 	name := e.Name
 	*e = *l.entry
 	e.Name = name

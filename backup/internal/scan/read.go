@@ -77,7 +77,7 @@ func (r *reader) file(t task) error {
 		return r.database(t)
 	}
 
-	link, first := r.links.join(&t.node.entries[t.slot])
+	link, first := r.links.join(t.entry())
 	if first {
 		defer close(link.read)
 	} else if link != nil && r.await(link) {
@@ -92,6 +92,7 @@ func (r *reader) file(t task) error {
 		if err != nil {
 			return r.unreadable(t, err)
 		}
+
 		if !again {
 			if first {
 				r.reading.lead(link)
@@ -104,12 +105,13 @@ func (r *reader) file(t task) error {
 // attempt reads a file once. If the file changed meanwhile, attempt returns true, unless the file is large or this is
 // the last attempt.
 func (r *reader) attempt(t task, last bool) (again bool, err error) {
-	e := &t.node.entries[t.slot]
+	e := t.entry()
 	f, err := t.node.dir.File(e.Name)
 	if err != nil {
 		return false, err
 	}
 	defer f.Close()
+
 	began := time.Now()
 	var before, after tree.Entry
 	if err := f.Stat(&before); err != nil {
@@ -118,17 +120,21 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 	if before.Type != tree.File {
 		return false, errors.New("is not a regular file any more")
 	}
-	size, err := r.readContent(r.beginFile(t), f, before.Size, math.MaxInt64)
-	if err == nil {
-		err = f.Stat(&after)
-	}
+
+	content := r.beginFile(t)
+	size, err := r.readContent(content, f, before.Size, math.MaxInt64)
 	if err != nil {
+		return false, err
+	}
+
+	if err := f.Stat(&after); err != nil {
 		return false, err
 	}
 	changed := before.Mtime != after.Mtime || before.Ctime != after.Ctime || before.Size != after.Size
 	if changed && !last && size < largeFile {
 		return true, nil
 	}
+
 	r.describe(e, &after, size)
 	t.node.volume.forgetInode(e)
 	r.clearRacyCtime(e, began)
@@ -141,7 +147,8 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 		r.unstable.Store(true)
 		r.log.Warn(path, errors.New("changed while it was read"))
 	}
-	r.reading.valid = true
+
+	content.valid = true
 	return false, nil
 }
 
@@ -149,17 +156,21 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 // read, because some file systems report a wrong size.
 func (r *reader) describe(e, now *tree.Entry, size int64) {
 	r.allBytes.Add(size - e.Size)
-	name, device := e.Name, e.Device
-	*e = *now
-	if e.Name, e.Size, e.Device = name, size, device; e.Flags&tree.Linked == 0 {
-		e.Device = 0
+
+	updated := *now
+	updated.Name = e.Name
+	updated.Size = size
+	updated.Device = 0
+	if updated.Flags&tree.Linked != 0 {
+		updated.Device = e.Device
 	}
+	*e = updated
 }
 
 // unreadable completes a file that could not be read. If the file has vanished, the snapshot leaves it out. Otherwise,
 // the file stays as in the last backup.
 func (r *reader) unreadable(t task, err error) error {
-	e := &t.node.entries[t.slot]
+	e := t.entry()
 	r.allBytes.Add(-e.Size)
 	if errors.Is(err, fs.ErrNotExist) {
 		*e = tree.Entry{}
@@ -172,6 +183,7 @@ func (r *reader) unreadable(t task, err error) error {
 		r.allBytes.Add(e.Size)
 		r.doneBytes.Add(e.Size)
 	}
+
 	if e.Type == 0 || e.Flags&tree.Missing != 0 {
 		r.files.Add(-1)
 	}
@@ -203,7 +215,8 @@ func (r *reader) readContent(c *content, f tree.SourceFile, sizeHint, end int64)
 	var holes []tree.Hole
 	s, ok := f.(sparse)
 	if ok && sizeHint > int64(r.chunker.cutter.Params().Min) {
-		if holes, err = s.Holes(sizeHint); err != nil {
+		holes, err = s.Holes(sizeHint)
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -213,15 +226,18 @@ func (r *reader) readContent(c *content, f tree.SourceFile, sizeHint, end int64)
 		if h.Off > file.offset {
 			err := r.chunker.add(io.LimitReader(src, h.Off-file.offset), &file, c)
 			if err != nil || file.offset < h.Off {
-				c.holes = holes[:i] // the file has become shorter
+				// The file has become shorter.
+				c.holes = holes[:i]
 				return file.offset, err
 			}
 		}
+
 		file.offset = h.Off + h.Len
 		if _, err := s.Seek(file.offset, io.SeekStart); err != nil {
 			return file.offset, err
 		}
 	}
+
 	c.holes = holes
 	err = r.chunker.add(io.LimitReader(src, end-file.offset), &file, c)
 	return file.offset, err

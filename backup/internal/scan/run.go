@@ -52,8 +52,8 @@ type Options struct {
 	Log      *zap.Logger // required
 	Progress func(report.Progress)
 
-	// Differs is called for each stored directory that is not as in Parent. The calls are concurrent, and must not change
-	// or keep the lists. It may be nil.
+	// Differs is called for each stored directory that is not as in Parent. The calls are concurrent, and must not
+	// change or keep the lists. It may be nil.
 	Differs func(old, fresh tree.Listing)
 
 	// Checkpoint publishes an incomplete Result. Run calls it regularly, and before Stop ends the run.
@@ -151,6 +151,7 @@ func Run(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 		if !errors.Is(err, errRestart) || try == maxSilent {
 			return res, err
 		}
+
 		if res.Root.Type != 0 {
 			o.Parent = &res.Root
 		}
@@ -160,23 +161,29 @@ func Run(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 	}
 }
 
+// runOnce makes one attempt to scan. It returns errRestart if a folder does not answer.
 func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
-	r := newRun(&o)
-	r.store = st
 	o.Targets = append(slices.Clone(o.Targets), st.Target())
 	if o.Touched != nil {
-		o.Trees = "" // see cacheNode
+		// A scan of some paths uses the cache of the store; see cacheNode.
+		o.Trees = ""
 	}
+
+	r := newRun(&o)
+	r.store = st
 	r.oldCache = local.OpenTrees(o.Trees, st.Sum)
 	r.newCache = local.NewTreeWriter(o.Trees)
 	r.writer = st.NewWriter(ctx)
 	r.ctx = r.writer.Context()
-	defer report.Every(o.Progress, r.progress)()
+	stopProgress := report.Every(o.Progress, r.progress)
+	defer stopProgress()
+
+	// The walk has its own goroutine, so that the run can abandon it.
 	var top *dirNode
-	var err error
+	var walkErr error
 	ended := make(chan struct{})
 	go func() {
-		top, err = r.walkAndStore()
+		top, walkErr = r.walkAndStore()
 		close(ended)
 	}()
 	if res, err := r.wait(ended); err != nil {
@@ -186,26 +193,41 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 		}()
 		return res, err
 	}
+
 	res := &Result{run: r, ended: true, Report: r.log.Report(r.statistics())}
-	if err != nil {
-		return res, err
+	if walkErr != nil {
+		return res, walkErr
 	}
-	res.Root, res.Single = top.top, top.only != ""
+	res.Root = top.top
+	res.Single = top.only != ""
 	res.Users, res.Groups = r.ownerNames()
 	res.Partial = r.log.Failures() > 0 || r.unstable.Load()
+
 	// Checkpoints contain newer versions of files that changed during the run. The result must have them, too.
-	err = r.refresh(ctx, res, slices.Collect(maps.Keys(r.changes.all)))
+	err := r.refresh(ctx, res, slices.Collect(maps.Keys(r.changes.all)))
 	r.newCache.KeepOld(r.oldCache)
 	return res, err
 }
 
 func newRun(o *Options) *run {
-	r := &run{options: o, started: time.Now(), late: make(chan lateCall, 1), silent: silentPaths(), uids: make(map[uint32]struct{}), gids: make(map[uint32]struct{}), aclUsers: make(map[uint32]struct{}), aclGroups: make(map[uint32]struct{}),
-		unfinished: make(map[*dirNode]struct{}), changes: changes{all: make(map[string]struct{}), waiting: make(map[string]struct{})}}
+	r := &run{
+		options:    o,
+		started:    time.Now(),
+		late:       make(chan lateCall, 1),
+		silent:     silentPaths(),
+		uids:       make(map[uint32]struct{}),
+		gids:       make(map[uint32]struct{}),
+		aclUsers:   make(map[uint32]struct{}),
+		aclGroups:  make(map[uint32]struct{}),
+		unfinished: make(map[*dirNode]struct{}),
+		changes:    changes{all: make(map[string]struct{}), waiting: make(map[string]struct{})},
+	}
 	r.findShares()
+
+	// After an error, the inode is 0, and excludes nothing.
 	if o.ExcludeDir != "" {
 		if d, err := osfs.Open(o.ExcludeDir); err == nil {
-			_ = d.Stat("", &r.cacheDir) // after an error, the inode is 0, and excludes nothing
+			_ = d.Stat("", &r.cacheDir)
 			d.Close()
 		}
 	}
@@ -217,21 +239,24 @@ func (r *run) walkAndStore() (*dirNode, error) {
 	tasks := make(chan task, 256)
 	var readers sync.WaitGroup
 	for range max(2, r.store.Workers()) {
-		rd := &reader{run: r, chunker: newChunker(r.store, r.writer, &r.gate)}
-		r.readers = append(r.readers, rd)
-		readers.Go(func() { r.writer.Fail(rd.loop(tasks)) })
+		reader := &reader{run: r, chunker: newChunker(r.store, r.writer, &r.gate)}
+		r.readers = append(r.readers, reader)
+		readers.Go(func() { r.writer.Fail(reader.loop(tasks)) })
 	}
-	end := r.checkpoints()
-	sc := &scanner{run: r, tasks: tasks, deviceIDs: make(map[uint64]uint64)}
-	top, err := sc.scan(r.options.Parent)
+	stopCheckpoints := r.checkpoints()
+
+	s := &scanner{run: r, tasks: tasks, deviceIDs: make(map[uint64]uint64)}
+	top, err := s.scan(r.options.Parent)
 	r.counted.Store(true)
 	r.writer.Fail(err)
+
 	close(tasks)
 	readers.Wait()
-	end()
+	stopCheckpoints()
 	if top != nil && r.options.Files == nil {
 		top.dir.Close()
 	}
+
 	if err := r.writer.Finish(); err != nil {
 		return nil, err
 	}
@@ -249,8 +274,12 @@ func (r *run) noteOwner(e *tree.Entry) {
 // noteACLOwners remembers the users and groups in ACLs.
 func (r *run) noteACLOwners(entries []tree.Entry) {
 	note := func(ids map[uint32]struct{}) func(uint32) uint32 {
-		return func(id uint32) uint32 { ids[id] = struct{}{}; return id }
+		return func(id uint32) uint32 {
+			ids[id] = struct{}{}
+			return id
+		}
 	}
+
 	for i := range entries {
 		for _, x := range entries[i].Xattrs {
 			r.mu.Lock()
@@ -268,6 +297,7 @@ func (r *run) ownerNames() (users, groups map[uint32]string) {
 	return names(r.aclUsers, osfs.UserName), names(r.aclGroups, osfs.GroupName)
 }
 
+// names returns the name of each id that has one.
 func names(ids map[uint32]struct{}, lookup func(uint32) string) map[uint32]string {
 	out := make(map[uint32]string, len(ids))
 	for id := range ids {
@@ -279,15 +309,33 @@ func names(ids map[uint32]struct{}, lookup func(uint32) string) map[uint32]strin
 }
 
 func (r *run) statistics() report.Statistics {
-	return report.Statistics{Files: r.files.Load(), Dirs: r.dirs.Load(), Others: r.others.Load(), Bytes: r.allBytes.Load(),
-		New: r.newFiles.Load(), Changed: r.changedFiles.Load(), Unchanged: r.unchangedFiles.Load(), Read: r.bytesRead.Load(),
-		Added: r.writer.Added(), Uploaded: r.writer.Uploaded(), Packs: r.writer.Packs()}
+	return report.Statistics{
+		Files:     r.files.Load(),
+		Dirs:      r.dirs.Load(),
+		Others:    r.others.Load(),
+		Bytes:     r.allBytes.Load(),
+		New:       r.newFiles.Load(),
+		Changed:   r.changedFiles.Load(),
+		Unchanged: r.unchangedFiles.Load(),
+		Read:      r.bytesRead.Load(),
+		Added:     r.writer.Added(),
+		Uploaded:  r.writer.Uploaded(),
+		Packs:     r.writer.Packs(),
+	}
 }
 
 func (r *run) progress() report.Progress {
-	p := report.Progress{Phase: "store", Started: r.started, Files: r.doneFiles.Load(), Bytes: r.doneBytes.Load(),
-		AllFiles: r.allFiles.Load(), AllBytes: r.allBytes.Load(), Counted: r.counted.Load(),
-		Uploaded: r.writer.Uploaded(), Failed: r.log.Failures()}
+	p := report.Progress{
+		Phase:    "store",
+		Started:  r.started,
+		Files:    r.doneFiles.Load(),
+		Bytes:    r.doneBytes.Load(),
+		AllFiles: r.allFiles.Load(),
+		AllBytes: r.allBytes.Load(),
+		Counted:  r.counted.Load(),
+		Uploaded: r.writer.Uploaded(),
+		Failed:   r.log.Failures(),
+	}
 	if d := r.current.Load(); d != nil {
 		p.Current = d.path
 	}

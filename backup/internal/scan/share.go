@@ -75,10 +75,6 @@ func (s *scanner) cloudOnly(n *dirNode, slot int, old *tree.Entry) error {
 	}
 
 	s.noteOwner(e)
-	s.files.Add(1)
-	s.allFiles.Add(1)
-	s.doneFiles.Add(1)
-	s.allBytes.Add(e.Size)
-	s.doneBytes.Add(e.Size)
+	s.countKept(e)
 	return nil
 }

@@ -46,10 +46,12 @@ func markSilent(path string, returned <-chan struct{}) {
 	count := func(more int) {
 		silent.Lock()
 		defer silent.Unlock()
-		if silent.paths[path] += more; silent.paths[path] == 0 {
+		silent.paths[path] += more
+		if silent.paths[path] == 0 {
 			delete(silent.paths, path)
 		}
 	}
+
 	count(1)
 	go func() {
 		<-returned
@@ -63,13 +65,14 @@ func silentPaths() map[string]int {
 	return maps.Clone(silent.paths)
 }
 
-// withTimeout returns the results of fn, which asks the file system for path. If they take too long, the error is errSilent.
-// It does not wait after ctx is done.
+// withTimeout returns the results of fn, which asks the file system for path. If they take too long, the error is
+// errSilent. It does not wait after ctx is done.
 func withTimeout[T any](ctx context.Context, path string, fn func() (T, error)) (T, error) {
 	var none T
 	if silentPaths()[path] > 0 {
 		return none, errSilent
 	}
+
 	var value T
 	var err error
 	returned := make(chan struct{})
@@ -77,6 +80,7 @@ func withTimeout[T any](ctx context.Context, path string, fn func() (T, error)) 
 		value, err = fn()
 		close(returned)
 	}()
+
 	select {
 	case <-returned:
 		return value, err
@@ -101,13 +105,16 @@ func (r *run) watch(path func() string, fn func()) {
 		fn()
 		return
 	}
+
 	returned := make(chan struct{})
 	timer := time.AfterFunc(time.Duration(callTimeout.Load()), func() {
 		select {
 		case r.late <- lateCall{path(), returned}:
-		default: // another call was reported first, and may be the cause
+		default:
+			// Another call was reported first, and may be the cause.
 		}
 	})
+
 	fn()
 	timer.Stop()
 	close(returned)
@@ -123,6 +130,8 @@ func (r *run) wait(ended <-chan struct{}) (*Result, error) {
 		return r.abandon(c)
 	case <-r.ctx.Done():
 	}
+
+	// The run has failed or was stopped. It waits only briefly for the calls that are under way.
 	select {
 	case <-ended:
 		return nil, nil
@@ -131,10 +140,12 @@ func (r *run) wait(ended <-chan struct{}) (*Result, error) {
 	}
 }
 
+// abandon ends a run whose call c does not return. The Result has what is already stored, if possible.
 func (r *run) abandon(c lateCall) (*Result, error) {
 	folder := r.mountOf(c.path)
 	r.options.Log.Warn("a folder does not answer: the backup goes on without it", zap.String("folder", folder))
 	markSilent(folder, c.returned)
+
 	res, err := r.draft()
 	if err != nil {
 		res = &Result{run: r}

@@ -57,7 +57,8 @@ func openFileDir(path string) (tree.SourceDir, error) {
 }
 
 func (d fileDir) realName(name string) string {
-	if suffix, ok := strings.CutPrefix(name, d.name); ok { // the logs of a database are next to the real file
+	// The logs of a database are next to the real file.
+	if suffix, ok := strings.CutPrefix(name, d.name); ok {
 		return d.real + suffix
 	}
 	return name

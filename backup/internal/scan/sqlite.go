@@ -18,8 +18,8 @@ import (
 )
 
 // An SQLite database X is incomplete without X-wal and X-journal. So one reader reads X and these logs, again and
-// again, until [dbState.consistentWith] proves that they fit together. The logs have no slots in their directory. They are
-// kept in dirNode.logs and change together with X, so no snapshot and no checkpoint contains X with the logs of
+// again, until [dbState.consistentWith] proves that they fit together. The logs have no slots in their directory. They
+// are kept in dirNode.logs and change together with X, so no snapshot and no checkpoint contains X with the logs of
 // another time. X-shm is never saved.
 
 const databaseAttempts = 10
@@ -32,6 +32,7 @@ type logHolder interface {
 	HoldLog(database string) (release func())
 }
 
+// onDisk reports whether n is a directory of the file system.
 func (n *dirNode) onDisk() bool {
 	d, _ := n.dir.(watchedDir)
 	_, ok := d.source.(logHolder)
@@ -41,7 +42,9 @@ func (n *dirNode) onDisk() bool {
 // statFile describes a regular file. For anything else, and for a name that does not exist, e has no Type.
 func (n *dirNode) statFile(name string) (e tree.Entry, err error) {
 	err = n.dir.Stat(name, &e)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, osfs.ErrNameTooLong) || err == nil && e.Type != tree.File {
+	absent := errors.Is(err, fs.ErrNotExist) || errors.Is(err, osfs.ErrNameTooLong)
+	otherType := err == nil && e.Type != tree.File
+	if absent || otherType {
 		return tree.Entry{}, nil
 	}
 	return e, err
@@ -64,98 +67,146 @@ func (n *dirNode) logsOf(name string) (logs []tree.Entry, ok bool) {
 
 // isLog reports whether e is a log of a database that the run has recognised.
 func (n *dirNode) isLog(e *tree.Entry) bool {
-	name, ok := osfs.DatabaseOf(e.Name)
-	if ok {
-		_, ok = n.logsOf(name)
+	database, hasLogName := osfs.DatabaseOf(e.Name)
+	if !hasLogName || e.Type != tree.File {
+		return false
 	}
-	return ok && e.Type == tree.File
+	_, recognised := n.logsOf(database)
+	return recognised
 }
 
 // withLogs adds the logs of the databases to the entries of a directory.
 func (n *dirNode) withLogs(entries []tree.Entry) []tree.Entry {
 	entries = slices.DeleteFunc(entries, func(e tree.Entry) bool { return n.isLog(&e) })
-	var all []tree.Entry
-	n.logs.Range(func(name, logs any) bool {
-		if e := find(entries, name.(string)); e != nil && e.Type == tree.File && e.Flags&tree.Missing == 0 {
-			all = append(all, slices.DeleteFunc(slices.Clone(logs.([]tree.Entry)), func(l tree.Entry) bool { return find(entries, l.Name) != nil })...)
+
+	var added []tree.Entry
+	for name, logs := range n.logs.Range {
+		database := find(entries, name.(string))
+		if !isFile(database) || database.Flags&tree.Missing != 0 {
+			continue
 		}
-		return true
-	})
-	if entries = append(entries, all...); len(all) > 0 {
-		slices.SortFunc(entries, func(a, b tree.Entry) int { return strings.Compare(a.Name, b.Name) })
+		for _, log := range logs.([]tree.Entry) {
+			if find(entries, log.Name) == nil {
+				added = append(added, log)
+			}
+		}
 	}
+	if len(added) == 0 {
+		return entries
+	}
+
+	entries = append(entries, added...)
+	slices.SortFunc(entries, func(a, b tree.Entry) int { return strings.Compare(a.Name, b.Name) })
 	return entries
 }
+
+func isFile(e *tree.Entry) bool { return e != nil && e.Type == tree.File }
 
 // findDatabases recognises the databases that have logs now, or had logs in the last backup. They begin with the logs
 // of the last backup. The readers recognise other databases.
 func (s *scanner) findDatabases(n *dirNode, names []string) {
-	lostLog := make(map[string]bool) // by the name of each possible database
-	for _, name := range names {
-		if db, ok := osfs.DatabaseOf(name); ok {
-			lostLog[db] = false
-		} else if n.only != "" { // names does not contain the logs
-			lostLog[name] = false
-		}
-	}
-	for i := range n.previous {
-		if db, ok := osfs.DatabaseOf(n.previous[i].Name); ok {
-			_, listed := slices.BinarySearch(names, n.previous[i].Name)
-			lostLog[db] = lostLog[db] || !listed
-		}
-	}
-	for db, lost := range lostLog {
-		if _, listed := slices.BinarySearch(names, db); !listed {
-			continue // its logs are ordinary files
-		}
-		if n.touches(db) {
-			if is, err := osfs.IsDatabase(db, n.head); !is && (err == nil || !lost) {
-				continue
-			}
-		} else if !mayBeDatabase(n.previous, db) {
+	for name, lostLog := range n.possibleDatabases(names) {
+		// Without their database, logs are ordinary files.
+		_, listed := slices.BinarySearch(names, name)
+		if !listed || !n.countsAsDatabase(name, lostLog) {
 			continue
 		}
+
 		var logs []tree.Entry
 		for _, suffix := range dbFiles[1:] {
-			if old := find(n.previous, db+suffix); old != nil && old.Type == tree.File {
+			if old := find(n.previous, name+suffix); isFile(old) {
 				logs = append(logs, *old)
 			}
 		}
-		if n.touches(db) && slices.ContainsFunc(logs, func(l tree.Entry) bool { return !s.stored(&l) }) {
-			logs, n.previous = nil, slices.DeleteFunc(n.previous, func(e tree.Entry) bool { return e.Name == db })
+
+		// If the repository lacks a log, the old version of the database is useless, too.
+		notStored := func(log tree.Entry) bool { return !s.stored(&log) }
+		if n.touches(name) && slices.ContainsFunc(logs, notStored) {
+			logs = nil
+			n.previous = slices.DeleteFunc(n.previous, func(e tree.Entry) bool { return e.Name == name })
 			n.previousID = chunk.ID{}
 		}
-		n.logs.Store(db, logs)
+		n.logs.Store(name, logs)
 	}
+}
+
+// possibleDatabases returns the names that may have logs, now or in the last backup. The value is true if a log of the
+// last backup is not among names.
+func (n *dirNode) possibleDatabases(names []string) map[string]bool {
+	lostLog := make(map[string]bool)
+	for _, name := range names {
+		if database, ok := osfs.DatabaseOf(name); ok {
+			lostLog[database] = false
+		} else if n.only != "" {
+			// For a single file, names does not contain the logs.
+			lostLog[name] = false
+		}
+	}
+
+	for i := range n.previous {
+		name := n.previous[i].Name
+		if database, ok := osfs.DatabaseOf(name); ok {
+			_, listed := slices.BinarySearch(names, name)
+			lostLog[database] = lostLog[database] || !listed
+		}
+	}
+	return lostLog
+}
+
+// countsAsDatabase decides about one of the possibleDatabases. A file that cannot be read counts if it has lost a log,
+// so that its saved version keeps this log.
+func (n *dirNode) countsAsDatabase(name string, lostLog bool) bool {
+	if !n.touches(name) {
+		return mayBeDatabase(n.previous, name)
+	}
+	is, err := osfs.IsDatabase(name, n.head)
+	return is || (err != nil && lostLog)
 }
 
 // mayBeDatabase reports whether a saved entry may be a database. If it is untouched, it must keep its saved logs, even
 // if they are gone from the disk.
 func mayBeDatabase(saved []tree.Entry, name string) bool {
-	isFile := func(e *tree.Entry) bool { return e != nil && e.Type == tree.File }
 	e := find(saved, name)
 	return isFile(e) && e.Flags&tree.Missing == 0 && !isFile(find(saved, name+osfs.Shm))
 }
 
 // sameLogs reports whether the logs of a file are as in the last backup. It is true if the file is no database.
 func (s *scanner) sameLogs(n *dirNode, name string) bool {
-	logs, ok := n.logsOf(name)
-	return !ok || !slices.ContainsFunc(dbFiles[1:], func(suffix string) bool {
+	logs, isDatabase := n.logsOf(name)
+	if !isDatabase {
+		return true
+	}
+
+	for _, suffix := range dbFiles[1:] {
 		now, err := n.statFile(name + suffix)
-		if i := slices.IndexFunc(logs, func(l tree.Entry) bool { return l.Name == name+suffix }); i >= 0 {
-			return err != nil || !s.unchanged(&now, &logs[i])
+		if err != nil {
+			return false
 		}
-		return err != nil || now.Type != 0
-	})
+
+		i := slices.IndexFunc(logs, func(log tree.Entry) bool { return log.Name == name+suffix })
+		appeared := i < 0 && now.Type != 0
+		changed := i >= 0 && !s.unchanged(&now, &logs[i])
+		if appeared || changed {
+			return false
+		}
+	}
+	return true
 }
 
 // isDatabase reports whether a file must be read as a database.
 func isDatabase(t task) bool {
-	e := &t.node.entries[t.slot]
-	_, is := t.node.logsOf(e.Name)
-	if !is && e.Size > 0 && e.Size%512 == 0 && t.node.onDisk() { // a database consists of whole pages
-		is, _ = osfs.IsDatabase(e.Name, t.node.head) // reading the file reports the error
+	e := t.entry()
+	if _, recognised := t.node.logsOf(e.Name); recognised {
+		return true
 	}
+
+	wholePages := e.Size > 0 && e.Size%512 == 0
+	if !wholePages || !t.node.onDisk() {
+		return false
+	}
+
+	// If this fails, reading the file reports the error.
+	is, _ := osfs.IsDatabase(e.Name, t.node.head)
 	return is
 }
 
@@ -165,16 +216,21 @@ type dbState struct {
 	files  [3]tree.Entry // see dbFiles and statFile
 }
 
-// statDatabase reads the header of the log before it looks at X. Otherwise, SQLite may overwrite the log in between, and the
-// content of X in the last backup would not fit the log.
-func (n *dirNode) statDatabase(name string) (s dbState, err error) {
-	if s.header, err = n.head(name + osfs.WAL); errors.Is(err, fs.ErrNotExist) {
-		err = nil
+// statDatabase describes the files of a database. It reads the header of the log before it looks at X. Otherwise,
+// SQLite may overwrite the log in between, and the content of X in the last backup would not fit the log.
+func (n *dirNode) statDatabase(name string) (state dbState, err error) {
+	state.header, err = n.head(name + osfs.WAL)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return state, err
 	}
-	for i := 0; i < len(dbFiles) && err == nil; i++ {
-		s.files[i], err = n.statFile(name + dbFiles[i])
+
+	for i, suffix := range dbFiles {
+		state.files[i], err = n.statFile(name + suffix)
+		if err != nil {
+			return state, err
+		}
 	}
-	return s, err
+	return state, nil
 }
 
 func (s *dbState) hasWAL() bool { return bytes.HasPrefix(s.header, osfs.Magic[osfs.WAL]) }
@@ -188,19 +244,20 @@ func (s *dbState) consistentWith(after *dbState) bool {
 	for i, suffix := range dbFiles {
 		a, b := &s.files[i], &after.files[i]
 		mayChange := s.hasWAL() && suffix != osfs.Journal
-		if a.Inode != b.Inode || !mayChange && (a.Size != b.Size || a.Mtime != b.Mtime || a.Ctime != b.Ctime) {
+		changed := a.Size != b.Size || a.Mtime != b.Mtime || a.Ctime != b.Ctime
+		if a.Inode != b.Inode || (changed && !mayChange) {
 			return false
 		}
 	}
 	return bytes.Equal(s.header, after.header)
 }
 
-// database reads a database with its logs. If no attempt gives a consistent copy, the last consistent version stays. If there is
-// none, database saves the last attempt.
+// database reads a database with its logs. If no attempt gives a consistent copy, the last consistent version stays.
+// If there is none, database saves the last attempt.
 func (r *reader) database(t task) error {
-	e := &t.node.entries[t.slot]
-	path := tree.Join(t.node.path, e.Name)
+	path := tree.Join(t.node.path, t.entry().Name)
 	hasConsistent := t.old != nil && t.old.Flags&(tree.Missing|tree.Changed) == 0 && r.stored(t.old)
+
 	for attempt := 1; attempt <= databaseAttempts; attempt++ {
 		force := attempt == databaseAttempts && !hasConsistent
 		c, err := r.copyDatabase(t, attempt > 1, force)
@@ -210,6 +267,7 @@ func (r *reader) database(t task) error {
 		if err != nil {
 			return r.unreadable(t, err)
 		}
+
 		if !c.consistent && force {
 			c.files[0].Flags |= tree.Changed
 			r.unstable.Store(true)
@@ -220,20 +278,29 @@ func (r *reader) database(t task) error {
 		}
 		r.sleep(time.Duration(attempt) * racy)
 	}
+
+	return r.endTask(func() error { return r.keepDatabase(t, path) })
+}
+
+// keepDatabase keeps a busy database and its logs as in the last backup, and reports the time of this version. The
+// caller holds the gate.
+func (r *reader) keepDatabase(t task, path string) error {
+	e := t.entry()
 	logs, _ := t.node.logsOf(e.Name)
+
 	busy := report.Busy{Path: path}
 	for _, old := range append([]tree.Entry{*t.old}, logs...) {
-		if at := time.Unix(old.Mtime.Sec, 0); at.After(busy.Version) {
-			busy.Version = at
+		modified := time.Unix(old.Mtime.Sec, 0)
+		if modified.After(busy.Version) {
+			busy.Version = modified
 		}
 	}
 	r.log.Busy(busy)
-	return r.endTask(func() error {
-		t.node.logs.Store(e.Name, logs)
-		r.allBytes.Add(t.old.Size - e.Size)
-		*e = *t.old
-		return r.finish(t.node, t.slot)
-	})
+
+	t.node.logs.Store(e.Name, logs)
+	r.allBytes.Add(t.old.Size - e.Size)
+	*e = *t.old
+	return r.finish(t.node, t.slot)
 }
 
 // sleep waits for d, or until the run ends.
@@ -251,49 +318,68 @@ type dbCopy struct {
 	consistent bool
 }
 
-// copyDatabase reads the files of a database once. Unless force is true, it stops when the copy cannot be consistent any
-// more. The lock is no part of the proof. It only makes success likely.
-func (r *reader) copyDatabase(t task, lock, force bool) (c *dbCopy, err error) {
-	name, dir := t.node.entries[t.slot].Name, t.node.dir.(watchedDir)
+// copyDatabase reads the files of a database once. Unless force is true, it stops when the copy cannot be consistent
+// any more. With lock, it asks SQLite to keep its log. This is no part of the proof. It only makes success likely.
+func (r *reader) copyDatabase(t task, lock, force bool) (*dbCopy, error) {
+	name := t.entry().Name
 	if lock {
+		dir := t.node.dir.(watchedDir)
 		var release func()
 		dir.ask(name, func() { release = dir.source.(logHolder).HoldLog(name) })
 		defer dir.ask(name, release)
 	}
+
 	before, err := t.node.statDatabase(name)
 	if err != nil {
 		return nil, err
 	}
-	if before.files[0].Type == 0 {
+	database, journal := &before.files[0], &before.files[2]
+	if database.Type == 0 {
 		return nil, fs.ErrNotExist
 	}
-	c = &dbCopy{before, [3]*content{}, true}
+
+	c := &dbCopy{dbState: before, consistent: true}
 	check := func() {
 		now, err := t.node.statDatabase(name)
 		c.consistent = c.consistent && err == nil && before.consistentWith(&now)
 	}
-	if wait := max(racyFor(&before.files[0], time.Now()), racyFor(&before.files[2], time.Now())); wait > 0 && !before.hasWAL() {
-		r.sleep(wait) // until then, a write might not change the times
+
+	// Until the wait is over, a write might not change the times.
+	wait := max(racyFor(database, time.Now()), racyFor(journal, time.Now()))
+	if wait > 0 && !before.hasWAL() {
+		r.sleep(wait)
 		check()
 	}
+
 	began := time.Now()
-	for i := 0; i < len(dbFiles) && (c.consistent || force); i++ {
+	for i, suffix := range dbFiles {
+		if !c.consistent && !force {
+			break
+		}
 		e := &c.files[i]
-		mayReuse := i == 0 && t.old != nil && !t.reread
+		isLog := suffix != ""
+		mayReuse := !isLog && t.old != nil && !t.reread
 		if e.Type == 0 || (mayReuse && r.unchanged(e, t.old)) {
 			continue
 		}
-		e.Name, c.content[i] = name+dbFiles[i], r.beginFile(t)
-		if err := r.readPart(e, dbFiles[i]); i > 0 && errors.Is(err, fs.ErrNotExist) {
-			c.consistent, c.content[i] = false, nil
-		} else if err == errAttached {
+
+		e.Name = name + suffix
+		c.content[i] = r.beginFile(t)
+		err := r.readPart(e, suffix)
+		switch {
+		case isLog && errors.Is(err, fs.ErrNotExist):
 			c.consistent = false
-		} else if err != nil {
+			c.content[i] = nil
+		case err == errAttached:
+			c.consistent = false
+		case err != nil:
 			return nil, err
 		}
+
 		r.clearRacyCtime(e, began)
 		check()
 	}
+
 	check()
 	return c, nil
 }
@@ -310,6 +396,7 @@ func (r *reader) readPart(e *tree.Entry, suffix string) error {
 		return err
 	}
 	defer f.Close()
+
 	if err := f.Details(e); err != nil {
 		r.log.Warn(tree.Join(c.node.path, e.Name), err)
 	}
@@ -317,42 +404,58 @@ func (r *reader) readPart(e *tree.Entry, suffix string) error {
 		e.Size, err = r.readContent(c, f, e.Size, math.MaxInt64)
 		return err
 	}
-	var now tree.Entry // a log may grow faster than it is read
+
+	// A log may grow faster than it is read, so reading stops at its present size.
+	var now tree.Entry
 	if err := f.Stat(&now); err != nil {
 		return err
 	}
 	e.Size, err = r.readContent(c, f, now.Size, now.Size)
-	if magic := osfs.Magic[suffix]; err == nil && suffix == osfs.Journal && hasAt(f, 0, magic) && hasAt(f, e.Size-int64(len(magic)), magic) {
+	if err != nil {
+		return err
+	}
+
+	magic := osfs.Magic[suffix]
+	if suffix == osfs.Journal && hasAt(f, 0, magic) && hasAt(f, e.Size-int64(len(magic)), magic) {
 		return errAttached
 	}
-	return err
+	return nil
 }
 
+// hasAt reports whether f contains want at an offset.
 func hasAt(f tree.SourceFile, off int64, want []byte) bool {
-	got := make([]byte, len(want))
-	_, err := f.(sparse).Seek(off, io.SeekStart)
-	if err == nil {
-		_, err = io.ReadFull(f, got)
+	if _, err := f.(sparse).Seek(off, io.SeekStart); err != nil {
+		return false
 	}
+	got := make([]byte, len(want))
+	_, err := io.ReadFull(f, got)
 	return err == nil && bytes.Equal(got, want)
 }
 
 // accept replaces the entries of a database. The caller holds the gate, so a checkpoint sees all of them or none.
 func (r *reader) accept(t task, c *dbCopy) (err error) {
-	e := &t.node.entries[t.slot]
-	logs := make([]tree.Entry, 0, len(dbFiles)) // never moves in memory
-	for i, log := range c.content[1:] {
-		if log != nil {
-			logs = append(logs, c.files[1+i])
-			log.log, log.valid = &logs[len(logs)-1], true
-			log.log.Flags, log.log.Device = 0, 0
-			t.node.pending.Add(1)
-			err = errors.Join(err, log.ChunkDone())
+	// Workers complete the logs through pointers, so the list must never move in memory.
+	logs := make([]tree.Entry, 0, len(dbFiles))
+	for i, content := range c.content[1:] {
+		if content == nil {
+			continue
 		}
+		log := c.files[1+i]
+		log.Flags = 0
+		log.Device = 0
+		logs = append(logs, log)
+
+		content.log = &logs[len(logs)-1]
+		content.valid = true
+		t.node.pending.Add(1)
+		err = errors.Join(err, content.ChunkDone())
 	}
+
+	e := t.entry()
 	t.node.logs.Store(e.Name, logs)
 	r.describe(e, &c.files[0], c.files[0].Size)
 	t.node.volume.forgetInode(e)
+
 	if c.content[0] == nil {
 		reuse(e, t.old)
 		return errors.Join(err, r.finish(t.node, t.slot))

@@ -131,7 +131,8 @@ func TestSingleDatabase(t *testing.T) {
 	}
 }
 
-// If an app never rests, the last consistent version stays with its journal. If there is none, the last attempt is saved.
+// If an app never rests, the last consistent version stays with its journal. If there is none, the last attempt is
+// saved.
 func TestBusyDatabase(t *testing.T) {
 	f := newFixture(t)
 	db := filepath.Join(f.src, "db")

@@ -48,27 +48,30 @@ func withDatabaseFiles(file string) []string {
 	return all
 }
 
+// branches returns the tree of relative paths.
 func branches(paths []string) *branch {
 	top := &branch{children: make(map[string]*branch)}
-next:
 	for _, p := range paths {
-		at := top
-		names := tree.Split(p)
-		for i, name := range names {
-			child, ok := at.children[name]
-			switch {
-			case ok && child == nil: // the tree contains a path above this one
-				continue next
-			case i == len(names)-1:
-				at.children[name] = nil
-			case !ok:
-				child = &branch{children: make(map[string]*branch)}
-				at.children[name] = child
-			}
-			at = child
-		}
+		top.add(tree.Split(p))
 	}
 	return top
+}
+
+// add adds the path with these names, unless the tree contains a path above it.
+func (b *branch) add(names []string) {
+	for i, name := range names {
+		child, known := b.children[name]
+		switch {
+		case known && child == nil:
+			return
+		case i == len(names)-1:
+			b.children[name] = nil
+		case !known:
+			child = &branch{children: make(map[string]*branch)}
+			b.children[name] = child
+		}
+		b = child
+	}
 }
 
 // Examined returns a function that reports whether a scan of top with these [Options.Touched] examines a path.
@@ -157,6 +160,7 @@ func (c *comparison) dirs(path string, old, fresh chunk.ID) error {
 	if old == fresh || knowsEnough {
 		return nil
 	}
+
 	olds, err := c.entries(old)
 	if err != nil {
 		return err
@@ -209,10 +213,14 @@ func (c *comparison) count(e *tree.Entry, neighbors []tree.Entry, sign int64) er
 	case tree.Dir:
 		c.Totals.Dirs += sign
 		entries, err := c.entries(e.Subtree)
-		for i := 0; i < len(entries) && err == nil; i++ {
-			err = c.count(&entries[i], entries, sign)
+		if err != nil {
+			return err
 		}
-		return err
+		for i := range entries {
+			if err := c.count(&entries[i], entries, sign); err != nil {
+				return err
+			}
+		}
 	case tree.File:
 		if !mayBeLog(e, neighbors) {
 			c.Totals.Files += sign
@@ -229,5 +237,5 @@ func (c *comparison) count(e *tree.Entry, neighbors []tree.Entry, sign int64) er
 func mayBeLog(e *tree.Entry, neighbors []tree.Entry) bool {
 	name, isLog := osfs.DatabaseOf(e.Name)
 	database := find(neighbors, name)
-	return isLog && e.Name != name+osfs.Shm && database != nil && database.Type == tree.File
+	return isLog && e.Name != name+osfs.Shm && isFile(database)
 }

@@ -65,7 +65,7 @@ func (r *run) compareReread(t task) {
 
 	// The file may have changed in the ordinary way since the scanner saw it. With other holes, the same content has
 	// other chunks.
-	e := &t.node.entries[t.slot]
+	e := t.entry()
 	if !sameMeta(e, t.old) || e.Size != t.old.Size || !slices.Equal(e.Holes, t.old.Holes) {
 		return
 	}

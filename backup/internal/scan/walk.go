@@ -22,7 +22,7 @@ import (
 type scanner struct {
 	*run
 	tasks     chan<- task
-	deviceIDs map[uint64]uint64
+	deviceIDs map[uint64]uint64 // see [scanner.device]
 }
 
 // task is a file to be read, or a directory whose entries the scanner has all seen.
@@ -34,7 +34,11 @@ type task struct {
 	reread bool // the file looks the same as old
 }
 
+// allSeen is the slot of a task which says that the scanner has seen all entries of the directory.
 const allSeen = -1
+
+// entry returns the entry of the file.
+func (t task) entry() *tree.Entry { return &t.node.entries[t.slot] }
 
 // dirNode is an incomplete directory.
 type dirNode struct {
@@ -93,6 +97,7 @@ func (n *dirNode) advance(slot int) {
 	n.reached = slot + 1
 }
 
+// self returns the entry of the directory itself.
 func (n *dirNode) self() *tree.Entry {
 	if n.parent == nil {
 		return &n.top
@@ -102,51 +107,64 @@ func (n *dirNode) self() *tree.Entry {
 
 // scan walks the source and returns the root, which may still be incomplete.
 func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
-	top := &dirNode{run: s.run}
-	if err := s.open(top); err != nil {
+	root := &dirNode{run: s.run}
+	if err := s.open(root); err != nil {
 		return nil, err
 	}
-	top.dir = watchedDir{top.dir, s.run, top.path}
-	err := top.dir.Stat("", &top.top)
-	if err == nil && top.only == "" {
-		err = s.checkMounted(top, prev)
+	root.dir = watchedDir{root.dir, s.run, root.path}
+
+	self := root.self()
+	if err := root.dir.Stat("", self); err != nil {
+		return root, fmt.Errorf("reading %s: %w", root.path, err)
 	}
-	if err != nil {
-		return top, fmt.Errorf("reading %s: %w", top.path, err)
+	if root.only == "" {
+		if err := s.checkMounted(root, prev); err != nil {
+			return root, fmt.Errorf("reading %s: %w", root.path, err)
+		}
 	}
-	top.dev, top.top.Name, top.top.Device = top.top.Device, "root", 0
-	s.deviceIDs[top.dev] = 0
-	top.volume = s.volumeOf(top.path, top.dir)
-	top.volume.forgetInode(&top.top)
+
+	root.dev = self.Device
+	s.deviceIDs[root.dev] = 0
+	self.Name = "root"
+	self.Device = 0
+	root.volume = s.volumeOf(root.path, root.dir)
+	root.volume.forgetInode(self)
 	if s.options.Touched != nil {
-		top.touched = touched(top.path, s.options.Touched)
+		root.touched = touched(root.path, s.options.Touched)
 	}
-	return top, s.scanDir(top, prev)
+
+	return root, s.scanDir(root, prev)
 }
 
 // open opens the top directory: the path itself, or the directory of a single file.
 func (r *run) open(top *dirNode) error {
-	p := r.options.Path
-	top.dir, top.path = r.options.Files, p
-	top.rules = append(ignore.Folder(p, r.options.Exclude), ignore.New(r.options.Private)...)
-	if top.dir != nil {
+	source := r.options.Path
+	top.path = source
+	top.rules = append(ignore.Folder(source, r.options.Exclude), ignore.New(r.options.Private)...)
+	if r.options.Files != nil {
+		top.dir = r.options.Files
 		return nil
 	}
-	dir, err := withTimeout(r.ctx, p, func() (bool, error) { return osfs.IsDir(p) })
-	if err == nil {
-		if !dir {
-			top.path, top.only, top.rules = path.Dir(p), path.Base(p), nil
-		}
-		top.dir, err = withTimeout(r.ctx, top.path, func() (tree.SourceDir, error) {
-			if !dir {
-				return openFileDir(p)
-			}
-			d, err := osfs.Open(p)
-			return osDir{d}, err
-		})
-	}
+
+	isDir, err := withTimeout(r.ctx, source, func() (bool, error) { return osfs.IsDir(source) })
 	if err != nil {
-		return fmt.Errorf("reading %s: %w", p, err)
+		return fmt.Errorf("reading %s: %w", source, err)
+	}
+	if !isDir {
+		top.path = path.Dir(source)
+		top.only = path.Base(source)
+		top.rules = nil
+	}
+
+	top.dir, err = withTimeout(r.ctx, top.path, func() (tree.SourceDir, error) {
+		if !isDir {
+			return openFileDir(source)
+		}
+		d, err := osfs.Open(source)
+		return osDir{d}, err
+	})
+	if err != nil {
+		return fmt.Errorf("reading %s: %w", source, err)
 	}
 	return nil
 }
@@ -155,42 +173,43 @@ func (r *run) open(top *dirNode) error {
 func (s *scanner) scanDir(n *dirNode, prev *tree.Entry) error {
 	n.users.Store(1)
 	n.pending.Store(1)
-	if ok, err := s.scanEntries(n, prev); !ok {
+
+	exists, err := s.list(n, prev)
+	if err != nil || !exists {
+		go n.release()
+		return err
+	}
+	if err := s.scanEntries(n); err != nil {
 		go n.release()
 		return err
 	}
 	return s.sendTask(task{node: n, slot: allSeen})
 }
 
-// scanEntries scans the entries of a directory. ok is false after an error, and if the directory has vanished.
-func (s *scanner) scanEntries(n *dirNode, prev *tree.Entry) (ok bool, err error) {
+// list describes a directory, and gives it a slot for each name. If the directory has vanished or is a target, list
+// removes it from its parent, and returns false.
+func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 	s.dirs.Add(1)
-	self := n.self()
-	same := prev != nil && (n.unreadable || sameMeta(self, prev))
-	if same {
-		self.Xattrs = prev.Xattrs
-	} else if err := n.dir.Details("", self); err != nil {
-		s.log.Warn(n.path, err)
-	}
-	if n.only != "" && prev != nil { // its times also change with files that are not backed up
-		self.Mtime, self.Ctime = prev.Mtime, prev.Ctime
-	}
+	s.describeDir(n, prev)
 	if prev != nil {
 		n.previous = s.prevDir(prev.Subtree)
 		n.previousID = prev.Subtree
 	}
+
 	names, err := s.names(n)
-	if errors.Is(err, errTarget) && n.parent == nil {
+	isTarget := errors.Is(err, errTarget)
+	if isTarget && n.parent == nil {
 		return false, fmt.Errorf("%s: %w", n.path, err)
 	}
 	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.unreadable && !s.mustStay(prev)
-	if errors.Is(err, errTarget) || vanished {
-		*self = tree.Entry{}
+	if isTarget || vanished {
+		*n.self() = tree.Entry{}
 		s.dirs.Add(-1)
 
 		// This needs no gate: the scanner has not passed the slot, so it cannot complete the parent either.
 		return false, n.parent.done(n.slot)
 	}
+
 	if err != nil || n.unreadable {
 		names = s.namesBefore(n, prev, names, err)
 	}
@@ -200,27 +219,56 @@ func (s *scanner) scanEntries(n *dirNode, prev *tree.Entry) (ok bool, err error)
 	if n.onDisk() {
 		s.findDatabases(n, names)
 	}
-	n.names, n.entries, n.busy = names, make([]tree.Entry, len(names)), make([]bool, len(names))
+
+	n.names = names
+	n.entries = make([]tree.Entry, len(names))
+	n.busy = make([]bool, len(names))
 	s.opened(n)
-	described := s.statAhead(n)
-	at := 0
-	for i, name := range names {
+	return true, nil
+}
+
+// describeDir adds the extended attributes to the entry of a directory.
+func (s *scanner) describeDir(n *dirNode, prev *tree.Entry) {
+	self := n.self()
+	unchanged := prev != nil && (n.unreadable || sameMeta(self, prev))
+	if unchanged {
+		self.Xattrs = prev.Xattrs
+	} else if err := n.dir.Details("", self); err != nil {
+		s.log.Warn(n.path, err)
+	}
+
+	// The times of the directory of a single file also change with files that are not backed up.
+	if n.only != "" && prev != nil {
+		self.Mtime = prev.Mtime
+		self.Ctime = prev.Ctime
+	}
+}
+
+// scanEntries scans each name of a listed directory, together with its entry in the previous snapshot.
+func (s *scanner) scanEntries(n *dirNode) error {
+	waitForStat := s.statAhead(n)
+	previous := n.previous
+	for slot, name := range n.names {
 		if err := context.Cause(s.ctx); err != nil {
-			return false, err
+			return err
 		}
-		for at < len(n.previous) && n.previous[at].Name < name {
-			at++
+
+		// Both lists are sorted by name.
+		for len(previous) > 0 && previous[0].Name < name {
+			previous = previous[1:]
 		}
 		var old *tree.Entry
-		if at < len(n.previous) && n.previous[at].Name == name {
-			old = &n.previous[at]
+		if len(previous) > 0 && previous[0].Name == name {
+			old = &previous[0]
 		}
-		if err := s.scanEntry(n, i, name, old, described(i)); err != nil {
-			return false, err
+
+		statErr := waitForStat(slot)
+		if err := s.scanEntry(n, slot, name, old, statErr); err != nil {
+			return err
 		}
-		n.advance(i)
+		n.advance(slot)
 	}
-	return true, nil
+	return nil
 }
 
 // names returns the names to visit.
@@ -233,13 +281,15 @@ func (s *scanner) names(n *dirNode) ([]string, error) {
 		s.newlyLeftOut(n.path, n.previous)
 		return nil, nil
 	}
+
 	for _, name := range names {
 		switch {
 		case osfs.IsTargetFile(name) && s.isTarget(n.dir, name):
 			s.newlyLeftOut(n.path, n.previous)
 			return nil, errTarget
 		case s.options.ExcludeCaches && name == osfs.CacheTag && isCache(n.dir):
-			s.newlyLeftOut(n.path, slices.DeleteFunc(slices.Clone(n.previous), func(e tree.Entry) bool { return e.Name == name }))
+			isTag := func(e tree.Entry) bool { return e.Name == name }
+			s.newlyLeftOut(n.path, slices.DeleteFunc(slices.Clone(n.previous), isTag))
 			return []string{name}, nil
 		}
 	}
@@ -256,53 +306,76 @@ func (r *run) newlyLeftOut(path string, previous []tree.Entry) {
 // statAhead describes the entries of a directory ahead of the scanner, several at a time, because a network disk takes
 // long for each. The scanner calls wait for each slot in turn. wait returns the error for this entry.
 func (s *scanner) statAhead(n *dirNode) (wait func(slot int) error) {
-	const atOnce, block = 8, 32
+	const (
+		atOnce    = 8
+		blockSize = 32
+	)
+
+	// statBlock watches a whole block of calls.
 	source := n.dir
 	if d, ok := source.(watchedDir); ok {
-		source = d.source // statBlock watches a whole block of calls
+		source = d.source
 	}
+
+	// For a small directory, starting a goroutine would take longer.
 	errs := make([]error, len(n.names))
-	if len(errs) <= block { // starting a goroutine would take longer
+	if len(errs) <= blockSize {
 		s.statBlock(n, source, errs, 0, len(errs))
 		return func(slot int) error { return errs[slot] }
 	}
-	done := make([]chan struct{}, (len(errs)+block-1)/block)
+
+	done := make([]chan struct{}, (len(errs)+blockSize-1)/blockSize)
 	for i := range done {
 		done[i] = make(chan struct{})
 	}
-	var next atomic.Int64
+
+	var claimed atomic.Int64
+	statBlocks := func() {
+		defer n.release()
+		for {
+			block := int(claimed.Add(1)) - 1
+			if block >= len(done) {
+				return
+			}
+			from := block * blockSize
+			s.statBlock(n, source, errs, from, min(from+blockSize, len(errs)))
+			close(done[block])
+		}
+	}
 	for range min(atOnce, len(done)) {
 		n.users.Add(1)
-		go func() {
-			defer n.release()
-			for b := int(next.Add(1)) - 1; b < len(done); b = int(next.Add(1)) - 1 {
-				s.statBlock(n, source, errs, b*block, min((b+1)*block, len(errs)))
-				close(done[b])
-			}
-		}()
+		go statBlocks()
 	}
+
 	return func(slot int) error {
-		if slot%block == 0 {
-			<-done[slot/block]
+		if slot%blockSize == 0 {
+			<-done[slot/blockSize]
 		}
 		return errs[slot]
 	}
 }
 
+// statBlock describes the entries in the slots from up to, but not including, to. It stores their errors in errs.
 func (s *scanner) statBlock(n *dirNode, source tree.SourceDir, errs []error, from, to int) {
-	var slot atomic.Int64
-	slot.Store(int64(from))
-	names := n.names // n.names may be gone when a late call is reported
-	s.watch(func() string { return tree.Join(n.path, names[slot.Load()]) }, func() {
-		for i := from; i < to && s.ctx.Err() == nil; i++ {
-			name := names[i]
+	// n.names may be gone when a late call is reported.
+	names := n.names
+	var current atomic.Int64
+	current.Store(int64(from))
+	currentPath := func() string { return tree.Join(n.path, names[current.Load()]) }
+
+	s.watch(currentPath, func() {
+		for slot := from; slot < to && s.ctx.Err() == nil; slot++ {
+			name := names[slot]
 			if !n.touches(name) || s.isShare(n, name) {
 				continue
 			}
-			slot.Store(int64(i))
-			if errs[i] = errSilent; len(s.silent) == 0 || s.silent[tree.Join(n.path, name)] == 0 {
-				errs[i] = source.Stat(name, &n.entries[i])
+
+			current.Store(int64(slot))
+			if len(s.silent) > 0 && s.silent[tree.Join(n.path, name)] != 0 {
+				errs[slot] = errSilent
+				continue
 			}
+			errs[slot] = source.Stat(name, &n.entries[slot])
 		}
 	})
 }
@@ -316,9 +389,9 @@ func (n *dirNode) touches(name string) bool {
 	return ok
 }
 
-// scanEntry completes the entry of one name. err says why it could not be described. If the Type stays 0, the snapshot will
-// not contain the name.
-func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, err error) error {
+// scanEntry completes the entry of one name. statErr says why it could not be described. If the Type stays 0, the
+// snapshot will not contain the name.
+func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, statErr error) error {
 	e := &n.entries[slot]
 	if !n.touches(name) {
 		if old != nil {
@@ -330,42 +403,58 @@ func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, 
 		s.leaveShare(tree.Join(n.path, name), e, old)
 		return nil
 	}
-	if err == nil && e.Type == tree.Dir { // statAhead may have asked hours ago, and its disk may be unplugged since
-		err = n.dir.Stat(name, e)
+
+	// statAhead may have asked hours ago, and the disk of a directory may be unplugged since.
+	if statErr == nil && e.Type == tree.Dir {
+		statErr = n.dir.Stat(name, e)
 	}
-	if err != nil {
+	if statErr != nil {
 		*e = tree.Entry{}
-		if errors.Is(err, fs.ErrNotExist) && !n.unreadable && n.only == "" {
+		if errors.Is(statErr, fs.ErrNotExist) && !n.unreadable && n.only == "" {
 			return s.vanished(n, slot, name, old)
 		}
-		return s.keep(n, slot, name, old, err)
+		return s.keep(n, slot, name, old, statErr)
 	}
-	if e.Name = name; n.isLog(e) {
+
+	e.Name = name
+	if n.isLog(e) || e.Type == 0 {
 		*e = tree.Entry{}
 		return nil
 	}
-	if e.Type == 0 || s.excluded(n, e) {
-		if e.Type != 0 && old != nil {
+	if s.excluded(n, e) {
+		if old != nil {
 			s.log.LeftOut(tree.Join(n.path, name))
 		}
 		*e = tree.Entry{}
 		return nil
 	}
-	dev := e.Device
-	if e.Device = 0; e.Flags&tree.Linked != 0 {
-		e.Device = s.device(dev, tree.Join(n.path, name))
-	}
+
+	return s.include(n, slot, old)
+}
+
+// include scans a described entry that belongs in the snapshot.
+func (s *scanner) include(n *dirNode, slot int, old *tree.Entry) error {
+	e := &n.entries[slot]
 	if old != nil && old.Type != e.Type {
 		old = nil
 	}
+
+	// A snapshot needs the device only to connect hard links.
+	dev := e.Device
+	e.Device = 0
+	if e.Flags&tree.Linked != 0 {
+		e.Device = s.device(dev, tree.Join(n.path, e.Name))
+	}
+
 	if e.InCloud {
 		return s.cloudOnly(n, slot, old)
 	}
 	s.noteOwner(e)
 	n.volume.forgetInode(e)
+
 	switch e.Type {
 	case tree.Dir:
-		return s.scanSubdir(n, n.child(slot, name), e, dev, old)
+		return s.scanSubdir(n, n.child(slot, e.Name), e, dev, old)
 	case tree.File:
 		return s.scanFile(n, slot, e, old)
 	default:
@@ -377,36 +466,48 @@ func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, 
 
 // child returns a node for a name, which need not be a directory.
 func (n *dirNode) child(slot int, name string) *dirNode {
-	c := &dirNode{run: n.run, parent: n, slot: slot, path: tree.Join(n.path, name), rules: n.rules, rel: tree.Join(n.rel, name), unreadable: n.unreadable}
-	c.volume = n.volume
-	if n.touched != nil {
-		c.touched = n.touched.children[name]
+	child := &dirNode{
+		run:        n.run,
+		parent:     n,
+		slot:       slot,
+		path:       tree.Join(n.path, name),
+		rel:        tree.Join(n.rel, name),
+		rules:      n.rules,
+		volume:     n.volume,
+		unreadable: n.unreadable,
 	}
-	return c
+	if n.touched != nil {
+		child.touched = n.touched.children[name]
+	}
+	return child
 }
 
+// excluded reports whether the options leave out the entry e of n.
 func (s *scanner) excluded(n *dirNode, e *tree.Entry) bool {
 	if n.only != "" {
 		return false
 	}
-	dir := e.Type == tree.Dir
-	if dir && e.Inode != 0 && e.Inode == s.cacheDir.Inode && e.Device == s.cacheDir.Device {
-		return true
-	}
-	if s.options.ExcludeLarger > 0 && e.Type == tree.File && e.Size > s.options.ExcludeLarger {
-		return true
-	}
-	return n.rules.Match(tree.Join(n.rel, e.Name), dir)
+
+	isDir := e.Type == tree.Dir
+	isCacheDir := isDir && e.Inode != 0 && e.Inode == s.cacheDir.Inode && e.Device == s.cacheDir.Device
+	tooLarge := s.options.ExcludeLarger > 0 && e.Type == tree.File && e.Size > s.options.ExcludeLarger
+	return isCacheDir || tooLarge || n.rules.Match(tree.Join(n.rel, e.Name), isDir)
 }
 
+// scanSubdir opens and scans child, which is the directory e in n. dev is its device.
 func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree.Entry) error {
-	if dev != n.dev && (s.options.OneFileSystem || osfs.Snapshots(child.path, dev)) { // otherwise, each backup would contain all older snapshots
+	// Snapshots of the file system are left out. Otherwise, each backup would contain all older snapshots.
+	if dev != n.dev && (s.options.OneFileSystem || osfs.Snapshots(child.path, dev)) {
 		if old != nil && old.Count > 0 {
 			s.log.LeftOut(child.path)
 		}
-		e.Flags, e.Device = e.Flags&^tree.Mounted, 0 // for the backup, it is an ordinary empty directory
+
+		// For the backup, it is an ordinary empty directory.
+		e.Flags &^= tree.Mounted
+		e.Device = 0
 		return s.storeEmptyDir(n, e)
 	}
+
 	dir, err := n.dir.Dir(e.Name)
 	if errors.Is(err, fs.ErrNotExist) {
 		if !s.mustStay(old) {
@@ -469,6 +570,7 @@ func (s *scanner) scanFile(n *dirNode, slot int, e *tree.Entry, old *tree.Entry)
 		s.doneBytes.Add(e.Size)
 		return nil
 	}
+
 	if old != nil {
 		s.changedFiles.Add(1)
 	}
@@ -480,7 +582,9 @@ func (s *scanner) scanFile(n *dirNode, slot int, e *tree.Entry, old *tree.Entry)
 
 // reuse gives an unchanged file the content that it has in the last backup.
 func reuse(e, old *tree.Entry) {
-	e.Content, e.Holes, e.Xattrs = old.Content, old.Holes, old.Xattrs
+	e.Content = old.Content
+	e.Holes = old.Holes
+	e.Xattrs = old.Xattrs
 	e.Flags |= old.Flags & (tree.Indirect | tree.Noise)
 }
 
@@ -497,9 +601,10 @@ func (s *scanner) sendTask(t task) error {
 
 // sameMeta reports whether the metadata of an inode is the same as in old.
 func sameMeta(e, old *tree.Entry) bool {
+	trusted := old.Ctime != tree.Time{} && old.Flags&(tree.Missing|tree.Changed) == 0
+	sameTimes := e.Ctime == old.Ctime && e.Mtime == old.Mtime
 	sameInode := e.Inode == old.Inode || old.Inode == 0
-	return old.Ctime != tree.Time{} && e.Ctime == old.Ctime && e.Mtime == old.Mtime && sameInode &&
-		e.Type == old.Type && old.Flags&(tree.Missing|tree.Changed) == 0
+	return trusted && sameTimes && sameInode && e.Type == old.Type
 }
 
 // unchanged reports whether a file looks the same as in old, and the repository still has its content. Device numbers
@@ -511,15 +616,19 @@ func (r *run) unchanged(e, old *tree.Entry) bool {
 // scanSpecial adds an entry without content: a symlink, device or FIFO.
 func (s *scanner) scanSpecial(n *dirNode, e, old *tree.Entry) {
 	if old != nil && sameMeta(e, old) {
-		e.Xattrs, e.Target = old.Xattrs, old.Target
+		e.Xattrs = old.Xattrs
+		e.Target = old.Target
 		return
 	}
-	if err := n.dir.Details(e.Name, e); err != nil && e.Type == tree.Symlink && e.Target == "" {
-		s.log.Failed(tree.Join(n.path, e.Name), err)
-		e.Flags |= tree.Missing
-		return
-	} else if err != nil {
-		s.log.Warn(tree.Join(n.path, e.Name), err)
+
+	if err := n.dir.Details(e.Name, e); err != nil {
+		path := tree.Join(n.path, e.Name)
+		if e.Type == tree.Symlink && e.Target == "" {
+			s.log.Failed(path, err)
+			e.Flags |= tree.Missing
+			return
+		}
+		s.log.Warn(path, err)
 	}
 	s.clearRacyCtime(e, time.Now())
 }
