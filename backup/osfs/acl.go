@@ -21,6 +21,7 @@ func MapACL(name string, value []byte, users, groups func(uint32) uint32) []byte
 	if !strings.HasPrefix(name, aclPrefix) || len(value) < aclHead || (len(value)-aclHead)%aclEntry != 0 {
 		return value
 	}
+
 	out := append([]byte(nil), value[:aclHead]...)
 	for rest := value[aclHead:]; len(rest) > 0; rest = rest[aclEntry:] {
 		id := binary.LittleEndian.Uint32(rest[4:])

@@ -40,8 +40,10 @@ func Open(path string) (*Dir, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	d := &Dir{pool: &pool{}, fd: fd}
-	if d.dev, d.ino, err = identify(fd); err != nil {
+	d.dev, d.ino, err = identify(fd)
+	if err != nil {
 		closeDir(fd)
 		return nil, err
 	}
@@ -79,6 +81,7 @@ func (d *Dir) Close() error {
 		}
 		return nil
 	}
+
 	if d.users == 0 {
 		d.pool.close(d)
 	}
@@ -119,24 +122,33 @@ func (d *Dir) use() (handle, error) {
 	return d.fd, nil
 }
 
+// openIn opens d by its name in parent. If d was open before, the name must still lead to the same directory.
 func (d *Dir) openIn(parent handle) error {
+	wasOpen := d.ino != 0
 	fd, err := openDir(parent, d.name)
+	if err != nil && wasOpen {
+		return fmt.Errorf("%w: %w", ErrMoved, noName{err})
+	}
 	if err != nil {
-		if d.ino != 0 {
-			return fmt.Errorf("%w: %w", ErrMoved, noName{err})
-		}
 		return err
 	}
+
 	dev, ino, err := identify(fd)
-	if err == nil && d.ino != 0 && (dev != d.dev || ino != d.ino) {
-		err = ErrMoved // for example, a disk was mounted or unmounted
-	}
 	if err != nil {
 		closeDir(fd)
 		return err
 	}
-	d.fd, d.dev, d.ino = fd, dev, ino
+	if wasOpen && (dev != d.dev || ino != d.ino) {
+		// For example, a disk was mounted or unmounted.
+		closeDir(fd)
+		return ErrMoved
+	}
+
+	d.fd = fd
+	d.dev = dev
+	d.ino = ino
 	d.pool.add(d)
+
 	return nil
 }
 
@@ -157,6 +169,7 @@ func (p *pool) add(d *Dir) {
 		}
 		old.recent = false
 	}
+
 	d.slot = len(p.open)
 	p.open = append(p.open, d)
 }
@@ -168,11 +181,15 @@ func (p *pool) close(d *Dir) {
 	}
 	closeDir(d.fd)
 	d.fd = closed
+
+	// The last directory in the list takes the free slot.
 	last := p.open[len(p.open)-1]
-	p.open[d.slot], last.slot = last, d.slot
+	last.slot = d.slot
+	p.open[d.slot] = last
 	p.open = p.open[:len(p.open)-1]
 }
 
+// with calls fn with the handle of the directory.
 func (d *Dir) with(fn func(fd handle) error) error {
 	fd, err := d.acquire()
 	if err != nil {

@@ -3,7 +3,6 @@
 package osfs
 
 import (
-	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -54,15 +53,17 @@ func (d *Dir) Names() ([]string, error) {
 		return nil, err
 	}
 	defer d.release()
+
 	buf := listBuffers.Get().(*[1 << 20]byte)
 	defer listBuffers.Put(buf)
 	var names []string
 	for range maxLists {
-		var before, after unix.Stat_t
-		if err := cmp.Or(unix.Fstat(fd, &before), list(fd, buf[:], &names), unix.Fstat(fd, &after)); err != nil {
+		var changed bool
+		changed, err = listWatching(fd, buf[:], &names)
+		if err != nil {
 			return nil, fmt.Errorf("reading a directory: %w", err)
 		}
-		if after.Mtim == before.Mtim {
+		if !changed {
 			break
 		}
 	}
@@ -74,14 +75,30 @@ func (d *Dir) Names() ([]string, error) {
 	return slices.Compact(names), err
 }
 
+// listWatching is like list, and reports whether the directory has changed meanwhile.
+func listWatching(fd int, buf []byte, names *[]string) (changed bool, err error) {
+	var before, after unix.Stat_t
+	if err := unix.Fstat(fd, &before); err != nil {
+		return false, err
+	}
+	if err := list(fd, buf, names); err != nil {
+		return false, err
+	}
+	if err := unix.Fstat(fd, &after); err != nil {
+		return false, err
+	}
+	return after.Mtim != before.Mtim, nil
+}
+
 // list appends the names in a directory to names.
 func list(fd int, buf []byte, names *[]string) error {
-	if _, err := unix.Seek(fd, 0, io.SeekStart); err != nil { // btrfs only lists files that existed at this moment
+	// btrfs lists only the files that existed at the moment of this call.
+	if _, err := unix.Seek(fd, 0, io.SeekStart); err != nil {
 		return err
 	}
+
 	for {
-		var n int
-		err := retry(func() (err error) { n, err = unix.ReadDirent(fd, buf); return err })
+		n, err := retryInt(func() (int, error) { return unix.ReadDirent(fd, buf) })
 		if n <= 0 || err != nil {
 			return err
 		}
@@ -97,6 +114,7 @@ func (d *Dir) Stat(name string, e *tree.Entry) error {
 		return err
 	}
 	defer d.release()
+
 	var st unix.Stat_t
 	if name == "" {
 		err = unix.Fstat(fd, &st)
@@ -106,6 +124,7 @@ func (d *Dir) Stat(name string, e *tree.Entry) error {
 	if err != nil {
 		return err
 	}
+
 	*e = tree.Entry{Name: name}
 	fill(e, &st)
 	if e.Type == tree.Dir && d.mountPoint(fd, name, &st) {
@@ -123,6 +142,7 @@ type Env interface {
 	ChangeTime(inode uint64, real tree.Time) tree.Time
 }
 
+// mountPoint reports whether something is mounted on the directory name, which st describes.
 func (d *Dir) mountPoint(fd int, name string, st *unix.Stat_t) bool {
 	if e, simulated := env.As[Env](); simulated {
 		return e.IsMountPoint(uint64(st.Ino))
@@ -139,10 +159,12 @@ func (d *Dir) mountPoint(fd int, name string, st *unix.Stat_t) bool {
 	return uint64(st.Dev) != up || mountRoot(fd, name)
 }
 
+// fill copies the result of stat(2) into e.
 func fill(e *tree.Entry, st *unix.Stat_t) {
 	switch uint32(st.Mode) & unix.S_IFMT {
 	case unix.S_IFREG:
-		e.Type, e.Size = tree.File, st.Size
+		e.Type = tree.File
+		e.Size = st.Size
 	case unix.S_IFDIR:
 		e.Type = tree.Dir
 	case unix.S_IFLNK:
@@ -154,15 +176,22 @@ func fill(e *tree.Entry, st *unix.Stat_t) {
 	case unix.S_IFBLK:
 		e.Type = tree.BlockDevice
 	}
-	e.Mode, e.UID, e.GID = uint32(st.Mode)&0o7777, visibleUser(st.Uid), visibleGroup(st.Gid)
-	e.Inode, e.Device = uint64(st.Ino), uint64(st.Dev)
+
+	e.Mode = uint32(st.Mode) & 0o7777
+	e.UID = visibleUser(st.Uid)
+	e.GID = visibleGroup(st.Gid)
+	e.Inode = uint64(st.Ino)
+	e.Device = uint64(st.Dev)
 	e.InCloud = dataless(st)
-	e.Mtime, e.Ctime = timeOf(st.Mtim), timeOf(st.Ctim)
+	e.Mtime = timeOf(st.Mtim)
+	e.Ctime = timeOf(st.Ctim)
+
 	if system, simulated := env.As[Env](); simulated {
 		e.Ctime = system.ChangeTime(e.Inode, e.Ctime)
 	}
 	if e.Type == tree.CharDevice || e.Type == tree.BlockDevice {
-		e.Major, e.Minor = unix.Major(uint64(st.Rdev)), unix.Minor(uint64(st.Rdev))
+		e.Major = unix.Major(uint64(st.Rdev))
+		e.Minor = unix.Minor(uint64(st.Rdev))
 	}
 	if e.Type != tree.Dir && st.Nlink > 1 {
 		e.Flags |= tree.Linked
@@ -188,12 +217,14 @@ func (d *Dir) Details(name string, e *tree.Entry) (err error) {
 		return err
 	}
 	defer d.release()
+
 	if name == "" {
 		e.Xattrs, err = xattrs(fd)
 		return err
 	}
 	if e.Type == tree.Symlink {
-		if e.Target, err = readlink(fd, name); err != nil {
+		e.Target, err = readlink(fd, name)
+		if err != nil {
 			return err
 		}
 	}
@@ -215,8 +246,7 @@ func readlink(dirfd int, name string) (string, error) {
 }
 
 func openat(dirfd int, name string, flags int, mode uint32) (fd int, err error) {
-	err = retry(func() error { fd, err = unix.Openat(dirfd, name, flags, mode); return err })
-	return fd, err
+	return retryInt(func() (int, error) { return unix.Openat(dirfd, name, flags, mode) })
 }
 
 // retry repeats a system call that a signal interrupted.
@@ -224,6 +254,16 @@ func retry(call func() error) error {
 	for {
 		if err := call(); err != unix.EINTR {
 			return err
+		}
+	}
+}
+
+// retryInt is like retry, for a system call that returns a number.
+func retryInt(call func() (int, error)) (int, error) {
+	for {
+		n, err := call()
+		if err != unix.EINTR {
+			return n, err
 		}
 	}
 }

@@ -29,36 +29,42 @@ func openTop(path string) (handle, error) {
 	if path == "/" {
 		return drives, nil
 	}
+
 	p, err := windows.UTF16PtrFromString(filepath.Clean(path))
 	if err != nil {
 		return closed, err
 	}
-	h, err := windows.CreateFile(p, windows.FILE_GENERIC_READ|windows.FILE_TRAVERSE, shareAll, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
-	if err == nil {
-		err = isDir(h)
+	h, err := windows.CreateFile(p, listAccess, shareAll, nil,
+		windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
+	if err != nil {
+		return h, err
 	}
-	return h, err
+	return h, requireDir(h)
 }
+
+// listAccess are the rights to list a directory, and to open its entries.
+const listAccess = windows.FILE_GENERIC_READ | windows.FILE_TRAVERSE
 
 func openDir(parent handle, name string) (handle, error) {
-	h, err := open(parent, name, windows.FILE_GENERIC_READ|windows.FILE_TRAVERSE)
-	if err == nil {
-		err = isDir(h)
+	h, err := open(parent, name, listAccess)
+	if err != nil {
+		return h, err
 	}
-	return h, err
+	return h, requireDir(h)
 }
 
-// isDir returns an error if h is not a directory, and closes h.
-func isDir(h handle) error {
+// requireDir closes h and returns an error, unless h is a directory.
+func requireDir(h handle) error {
 	var e tree.Entry
-	err := fill(&e, h)
-	if err == nil && e.Type != tree.Dir {
-		err = windows.ERROR_DIRECTORY
-	}
-	if err != nil {
+	if err := fill(&e, h); err != nil {
 		windows.CloseHandle(h)
+		return err
 	}
-	return err
+	if e.Type != tree.Dir {
+		windows.CloseHandle(h)
+		return windows.ERROR_DIRECTORY
+	}
+	return nil
 }
 
 func closeDir(h handle) { windows.CloseHandle(h) }
@@ -71,12 +77,14 @@ func identify(h handle) (dev, ino uint64, err error) {
 
 // openat opens or creates a name in a directory. With the option FILE_OPEN_REPARSE_POINT, it does not follow links.
 func openat(dir handle, name string, access, disposition, options uint32) (handle, error) {
-	if strings.ContainsAny(name, `\/:`) && dir != drives { // a path, or a stream of a file
+	isPathOrStream := strings.ContainsAny(name, `\/:`)
+	if isPathOrStream && dir != drives {
 		return closed, windows.ERROR_INVALID_NAME
 	}
 	if dir == drives {
 		name = `\??\` + name + `\`
 	}
+
 	nt, err := windows.NewNTUnicodeString(name)
 	if err != nil {
 		return closed, err
@@ -84,9 +92,11 @@ func openat(dir handle, name string, access, disposition, options uint32) (handl
 	at := windows.OBJECT_ATTRIBUTES{RootDirectory: dir, ObjectName: nt, Attributes: windows.OBJ_CASE_INSENSITIVE}
 	at.Length = uint32(unsafe.Sizeof(at))
 	options |= windows.FILE_SYNCHRONOUS_IO_NONALERT | windows.FILE_OPEN_FOR_BACKUP_INTENT
+
 	var h handle
 	var status windows.IO_STATUS_BLOCK
-	err = windows.NtCreateFile(&h, access|windows.SYNCHRONIZE, &at, &status, nil, windows.FILE_ATTRIBUTE_NORMAL, shareAll, disposition, options, 0, 0)
+	err = windows.NtCreateFile(&h, access|windows.SYNCHRONIZE, &at, &status, nil,
+		windows.FILE_ATTRIBUTE_NORMAL, shareAll, disposition, options, 0, 0)
 	if err != nil {
 		return closed, errno(err)
 	}
@@ -107,13 +117,14 @@ func open(dir handle, name string, access uint32) (handle, error) {
 	if err != nil {
 		return closed, err
 	}
-	var e, whole tree.Entry
 	tag, err := reparseTag(h)
 	if err != nil || tag == 0 || isLink(tag) {
 		return h, err
 	}
+
 	// The file is deduplicated, compressed or in the cloud. Windows shows its content only if it is
 	// opened without FILE_OPEN_REPARSE_POINT.
+	var e tree.Entry
 	err = fill(&e, h)
 	if err == nil && e.InCloud && access == windows.FILE_READ_ATTRIBUTES {
 		// Opening it again might download it.
@@ -123,16 +134,27 @@ func open(dir handle, name string, access uint32) (handle, error) {
 	if err != nil {
 		return closed, err
 	}
-	if h, err = openat(dir, name, access, windows.FILE_OPEN, 0); err != nil {
+
+	return reopenFollowing(dir, name, access, &e)
+}
+
+// reopenFollowing opens a name, and follows its reparse point. The result must still be the file that e describes.
+func reopenFollowing(dir handle, name string, access uint32, e *tree.Entry) (handle, error) {
+	h, err := openat(dir, name, access, windows.FILE_OPEN, 0)
+	if err != nil {
 		return closed, err
 	}
-	if err = fill(&whole, h); err == nil && (e.Device != whole.Device || e.Inode != whole.Inode) {
-		err = ErrMoved
-	}
-	if err != nil {
+
+	var whole tree.Entry
+	if err := fill(&whole, h); err != nil {
 		windows.CloseHandle(h)
+		return closed, err
 	}
-	return h, err
+	if e.Device != whole.Device || e.Inode != whole.Inode {
+		windows.CloseHandle(h)
+		return closed, ErrMoved
+	}
+	return h, nil
 }
 
 // isLink reports whether a reparse point stands for another name, as a symlink and a junction do.
@@ -141,9 +163,12 @@ func isLink(tag uint32) bool { return tag&0x20000000 != 0 }
 // reparseTag says what kind of reparse point an open file is; 0: none.
 func reparseTag(h handle) (uint32, error) {
 	var info struct{ attributes, tag uint32 }
-	err := windows.GetFileInformationByHandleEx(h, windows.FileAttributeTagInfo, (*byte)(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info)))
+	err := windows.GetFileInformationByHandleEx(h, windows.FileAttributeTagInfo,
+		(*byte)(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info)))
+
+	// Not every file system has reparse points.
 	if err != nil || info.attributes&windows.FILE_ATTRIBUTE_REPARSE_POINT == 0 {
-		return 0, nil // not every file system has them
+		return 0, nil
 	}
 	return info.tag, nil
 }
@@ -159,29 +184,41 @@ type basicInfo struct {
 // among them, because this bit has another meaning outside the listing of a directory.
 const inCloud = windows.FILE_ATTRIBUTE_RECALL_ON_DATA_ACCESS | windows.FILE_ATTRIBUTE_OFFLINE
 
+// fill describes an open file in e.
 func fill(e *tree.Entry, h handle) error {
 	if h == drives {
-		e.Type, e.Mode, e.UID, e.GID = tree.Dir, 0o755, UnknownID, UnknownID
+		e.Type = tree.Dir
+		e.Mode = 0o755
+		e.UID = UnknownID
+		e.GID = UnknownID
 		return nil
 	}
+
 	var info windows.ByHandleFileInformation
 	if err := windows.GetFileInformationByHandle(h, &info); err != nil {
 		return err
 	}
 	var basic basicInfo
-	if err := windows.GetFileInformationByHandleEx(h, windows.FileBasicInfo, (*byte)(unsafe.Pointer(&basic)), uint32(unsafe.Sizeof(basic))); err != nil {
+	err := windows.GetFileInformationByHandleEx(h, windows.FileBasicInfo,
+		(*byte)(unsafe.Pointer(&basic)), uint32(unsafe.Sizeof(basic)))
+	if err != nil {
 		return err
 	}
+
 	tag, err := reparseTag(h)
 	switch {
 	case err != nil:
 		return err
 	case isLink(tag):
-		e.Type, e.Mode = tree.Symlink, 0o777
+		e.Type = tree.Symlink
+		e.Mode = 0o777
 	case info.FileAttributes&windows.FILE_ATTRIBUTE_DIRECTORY != 0:
-		e.Type, e.Mode = tree.Dir, 0o700
+		e.Type = tree.Dir
+		e.Mode = 0o700
 	default:
-		e.Type, e.Mode, e.Size = tree.File, 0o600, int64(info.FileSizeHigh)<<32|int64(info.FileSizeLow)
+		e.Type = tree.File
+		e.Mode = 0o600
+		e.Size = int64(info.FileSizeHigh)<<32 | int64(info.FileSizeLow)
 		if info.FileAttributes&windows.FILE_ATTRIBUTE_READONLY != 0 {
 			e.Mode = 0o400
 		}
@@ -190,9 +227,13 @@ func fill(e *tree.Entry, h handle) error {
 			e.Flags |= tree.Linked
 		}
 	}
-	e.UID, e.GID = UnknownID, UnknownID
-	e.Device, e.Inode = uint64(info.VolumeSerialNumber), uint64(info.FileIndexHigh)<<32|uint64(info.FileIndexLow)
-	e.Mtime, e.Ctime = timeOf(basic.written), timeOf(basic.changed)
+
+	e.UID = UnknownID
+	e.GID = UnknownID
+	e.Device = uint64(info.VolumeSerialNumber)
+	e.Inode = uint64(info.FileIndexHigh)<<32 | uint64(info.FileIndexLow)
+	e.Mtime = timeOf(basic.written)
+	e.Ctime = timeOf(basic.changed)
 	return nil
 }
 
@@ -200,7 +241,8 @@ func fill(e *tree.Entry, h handle) error {
 const sinceWindows = 11644473600
 
 func timeOf(t int64) tree.Time {
-	if t == 0 { // the file system does not store this time
+	// The file system does not store this time.
+	if t == 0 {
 		return tree.Time{}
 	}
 	return tree.Time{Sec: t/1e7 - sinceWindows, Nsec: uint32(t % 1e7 * 100)}
@@ -231,10 +273,11 @@ func (d *Dir) Details(name string, e *tree.Entry) error {
 	}
 	return d.with(func(dir handle) error {
 		path, err := pathOf(dir)
-		if err == nil {
-			e.Target, err = os.Readlink(path + `\` + name)
-			e.Target = filepath.ToSlash(e.Target)
+		if err != nil {
+			return err
 		}
+		target, err := os.Readlink(path + `\` + name)
+		e.Target = filepath.ToSlash(target)
 		return err
 	})
 }
@@ -260,9 +303,11 @@ var listBuffers = sync.Pool{New: func() any { return new([32 << 10]byte) }}
 // list a directory at a time.
 func (d *Dir) Names() (names []string, err error) {
 	err = d.with(func(dir handle) error {
-		if dir == drives { // drives are not listed; callers must know the name
+		// Drives are not listed, so callers must know their names.
+		if dir == drives {
 			return nil
 		}
+
 		buf := listBuffers.Get().(*[32 << 10]byte)
 		defer listBuffers.Put(buf)
 		for class := uint32(windows.FileIdBothDirectoryRestartInfo); ; class = windows.FileIdBothDirectoryInfo {
@@ -282,7 +327,11 @@ func (d *Dir) Names() (names []string, err error) {
 
 // appendNames reads a list of FILE_ID_BOTH_DIR_INFO.
 func appendNames(names []string, b []byte) []string {
-	const nameLength, nameStart = 60, 104
+	const (
+		nameLength = 60  // offset of FileNameLength
+		nameStart  = 104 // offset of FileName
+	)
+
 	for {
 		n := *(*uint32)(unsafe.Pointer(&b[nameLength]))
 		name := windows.UTF16ToString(unsafe.Slice((*uint16)(unsafe.Pointer(&b[nameStart])), n/2))

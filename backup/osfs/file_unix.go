@@ -32,8 +32,10 @@ func (d *Dir) File(name string) (*File, error) {
 		return nil, err
 	}
 	defer d.release()
+
 	fd, err := openat(dir, name, flags|noAccessTime, 0)
-	if err == unix.EPERM { // only the owner may open it without changing the access time
+	if err == unix.EPERM {
+		// Only the owner may open it without changing the access time.
 		fd, err = openat(dir, name, flags, 0)
 	}
 	if err != nil {
@@ -70,8 +72,9 @@ func (f *File) Read(b []byte) (n int, err error) {
 	if len(b) == 0 {
 		return 0, nil
 	}
+
 	noticeMapped(f.fd, len(b))
-	err = retry(func() (err error) { n, err = unix.Read(f.fd, b); return err })
+	n, err = retryInt(func() (int, error) { return unix.Read(f.fd, b) })
 	if err != nil {
 		return 0, fmt.Errorf("reading: %w", err)
 	}
@@ -83,8 +86,7 @@ func (f *File) Read(b []byte) (n int, err error) {
 
 func (f *File) ReadAt(b []byte, off int64) (n int, err error) {
 	for n < len(b) {
-		var k int
-		err = retry(func() (err error) { k, err = unix.Pread(f.fd, b[n:], off+int64(n)); return err })
+		k, err := retryInt(func() (int, error) { return unix.Pread(f.fd, b[n:], off+int64(n)) })
 		if err != nil {
 			return n, fmt.Errorf("reading: %w", err)
 		}
@@ -107,8 +109,7 @@ func (f *File) Seek(off int64, whence int) (int64, error) {
 // WriteAt implements [io.WriterAt].
 func (f *File) WriteAt(b []byte, off int64) (done int, err error) {
 	for done < len(b) {
-		var n int
-		err := retry(func() (err error) { n, err = unix.Pwrite(f.fd, b[done:], off+int64(done)); return err })
+		n, err := retryInt(func() (int, error) { return unix.Pwrite(f.fd, b[done:], off+int64(done)) })
 		if err != nil {
 			return done, fmt.Errorf("writing: %w", err)
 		}
@@ -151,32 +152,43 @@ func (f *File) Details(e *tree.Entry) (err error) {
 // Holes returns the ranges that were never written; if there are too many, only the longest. If the file system may
 // report holes where there is data, Holes returns none. The next Read begins at the start of the file.
 func (f *File) Holes(size int64) ([]tree.Hole, error) {
+	found := f.seekHoles(size)
+
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return nil, err
+	}
+	if len(found) > 0 && !knowsHoles(f.fd) {
+		return nil, nil
+	}
+	return found, nil
+}
+
+// seekHoles asks the file system for the holes in the first size bytes. After an error, the rest counts as data.
+func (f *File) seekHoles(size int64) []tree.Hole {
 	var found holes
-	for at := int64(0); at < size; {
-		data, err := unix.Seek(f.fd, at, unix.SEEK_DATA)
-		if errors.Is(err, unix.ENXIO) { // a hole up to the end
-			data, err = size, nil
-		}
-		if err != nil {
+	for hole := int64(0); hole < size; {
+		data, err := unix.Seek(f.fd, hole, unix.SEEK_DATA)
+		if errors.Is(err, unix.ENXIO) {
+			// The hole reaches to the end.
+			data = size
+		} else if err != nil {
 			break
 		}
-		if data = min(data, size); data > at {
-			found.add(at, data-at)
+
+		data = min(data, size)
+		if data > hole {
+			found.add(hole, data-hole)
 		}
 		if data == size {
 			break
 		}
-		if at, err = unix.Seek(f.fd, data, unix.SEEK_HOLE); err != nil || at <= data {
+
+		hole, err = unix.Seek(f.fd, data, unix.SEEK_HOLE)
+		if err != nil || hole <= data {
 			break
 		}
 	}
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return nil, err
-	}
-	if len(found.list) > 0 && !knowsHoles(f.fd) {
-		return nil, nil
-	}
-	return found.list, nil
+	return found.list
 }
 
 // NextData returns the first offset with data, at off or later, or -1 if there is no more data. If the file system does

@@ -42,10 +42,11 @@ const readWrite = windows.FILE_GENERIC_READ | windows.FILE_GENERIC_WRITE
 func (d *Dir) openFile(name string, open func(dir handle) (handle, error)) (f *File, err error) {
 	err = d.with(func(dir handle) error {
 		h, err := open(dir)
-		if err == nil {
-			f = &File{os.NewFile(uintptr(h), name)}
+		if err != nil {
+			return err
 		}
-		return err
+		f = &File{os.NewFile(uintptr(h), name)}
+		return nil
 	})
 	return f, err
 }
@@ -96,5 +97,10 @@ func apply(h handle, e *tree.Entry) error {
 			info.attributes |= windows.FILE_ATTRIBUTE_READONLY
 		}
 	}
-	return windows.SetFileInformationByHandle(h, windows.FileBasicInfo, (*byte)(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info)))
+	return setBasicInfo(h, &info)
+}
+
+func setBasicInfo(h handle, info *basicInfo) error {
+	size := uint32(unsafe.Sizeof(*info))
+	return windows.SetFileInformationByHandle(h, windows.FileBasicInfo, (*byte)(unsafe.Pointer(info)), size)
 }

@@ -7,7 +7,7 @@ type Kind uint8
 const (
 	Local     Kind = iota // ext4, APFS, NTFS and all others that are not named here
 	NFS                   // has the metadata of the server's disk
-	FAT                   // FAT and exFAT: the change time is a copy of the modification time, and inode numbers are invented
+	FAT                   // FAT and exFAT: the change time copies the modification time, and inode numbers are invented
 	FUSEDisk              // a program drives a disk, which may have exFAT
 	Emulation             // SMB, other FUSE file systems, and the shared folders of virtual machines
 )

@@ -36,19 +36,26 @@ func (d *Dir) Naming(probe string) Naming {
 	if runtime.GOOS == "windows" {
 		return Restricted
 	}
+
+	// The temporary file changes the time of the directory.
 	var before tree.Entry
 	if d.Stat("", &before) == nil && d.Details("", &before) == nil {
-		defer d.Apply("", &before) // the temporary file changes the time of the directory
+		defer d.Apply("", &before)
 	}
-	_ = d.Remove(probe) // a restore that was killed may have left it
+
+	// A restore that was killed may have left the file.
+	_ = d.Remove(probe)
 	f, err := d.Create(probe)
 	if err != nil {
-		return AnyName // writing the files will fail, too
+		// Writing the files will fail, too.
+		return AnyName
 	}
 	defer f.Close()
+
 	forbidden := probe + ":"
 	if d.Rename(probe, d, forbidden) != nil {
-		_ = d.Remove(probe) // if this fails, the restore removes the file later
+		// If this fails, the restore removes the file later.
+		_ = d.Remove(probe)
 		return Restricted
 	}
 	defer d.Remove(forbidden)
@@ -69,23 +76,26 @@ func Fit(names []string, naming func() Naming) []string {
 	if slices.Equal(fit, names) {
 		return names
 	}
-	switch n := naming(); n {
+
+	switch naming() {
 	case AnyName:
 		return names
 	case NoCase:
-		return fitAll(names, n)
+		return fitAll(names, NoCase)
 	}
 	return fit
 }
 
+// fitAll returns a different name for each of names, which a file system with the naming n can store.
 func fitAll(names []string, n Naming) []string {
-	all, taken := make([]string, len(names)), make(map[string]bool, len(names))
+	all := make([]string, len(names))
+	taken := make(map[string]bool, len(names))
 	for i, name := range names {
 		fit := escape(name, n)
 		for k := 1; taken[fold(fit)] && k <= len(name); k++ {
 			fit = hex(name[:k]) + escape(name[k:], n)
 		}
-		for taken[fold(fit)] { // another file already has this name
+		for taken[fold(fit)] {
 			fit += "%"
 		}
 		taken[fold(fit)] = true
@@ -116,7 +126,8 @@ func fold(name string) string {
 // FitPath turns an absolute path of any system into a relative one that this system can store:
 // C:/Users/anna becomes C/Users/anna.
 func FitPath(name string) string {
-	names := strings.Split(path.Clean("/" + name)[1:], "/") // without "..", which a forged snapshot may contain
+	// Clean removes "..", which a forged snapshot may contain.
+	names := strings.Split(path.Clean("/" + name)[1:], "/")
 	names[0] = strings.TrimSuffix(names[0], ":")
 	if runtime.GOOS == "windows" {
 		for i, name := range names {
@@ -129,14 +140,18 @@ func FitPath(name string) string {
 // reserved are names of devices. Windows also forbids them with an extension, such as NUL.txt.
 var reserved = []string{"CON", "PRN", "AUX", "NUL", "CONIN$", "CONOUT$"}
 
+// portNumbers follow COM and LPT in further names of devices.
+var portNumbers = []string{"0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "¹", "²", "³"}
+
+// isReserved reports whether Windows takes a name for a device.
 func isReserved(name string) bool {
 	stem, _, _ := strings.Cut(strings.ToUpper(name), ".")
 	stem = strings.TrimRight(stem, " ")
-	port, isPort := strings.CutPrefix(stem, "COM")
-	if !isPort {
-		port, isPort = strings.CutPrefix(stem, "LPT")
+
+	if strings.HasPrefix(stem, "COM") || strings.HasPrefix(stem, "LPT") {
+		return slices.Contains(portNumbers, stem[3:])
 	}
-	return slices.Contains(reserved, stem) || isPort && slices.Contains([]string{"0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "¹", "²", "³"}, port)
+	return slices.Contains(reserved, stem)
 }
 
 // escape replaces the bytes that a file system does not allow in a name.
@@ -144,11 +159,10 @@ func escape(name string, n Naming) string {
 	var b strings.Builder
 	for i := 0; i < len(name); {
 		r, size := utf8.DecodeRuneInString(name[i:])
-		last := i+size == len(name)
-		switch {
-		case r == utf8.RuneError && size == 1, n == Restricted && (r < ' ' || strings.ContainsRune(`<>:"/\|?*`, r) || last && (r == '.' || r == ' ') || i == 0 && isReserved(name)):
+		notUTF8 := r == utf8.RuneError && size == 1
+		if notUTF8 || (n == Restricted && isRestricted(name, i, r)) {
 			b.WriteString(hex(name[i : i+size]))
-		default:
+		} else {
 			b.WriteString(name[i : i+size])
 		}
 		i += size
@@ -156,6 +170,15 @@ func escape(name string, n Naming) string {
 	return b.String()
 }
 
+// isRestricted reports whether Windows forbids the character r at the offset i of name.
+func isRestricted(name string, i int, r rune) bool {
+	forbidden := r < ' ' || strings.ContainsRune(`<>:"/\|?*`, r)
+	badEnd := i == len(name)-1 && (r == '.' || r == ' ')
+	beginsDevice := i == 0 && isReserved(name)
+	return forbidden || badEnd || beginsDevice
+}
+
+// hex writes each byte of s as % and two hexadecimal digits.
 func hex(s string) string {
 	var b strings.Builder
 	for _, c := range []byte(s) {

@@ -77,7 +77,9 @@ func Stat(path string) (e tree.Entry, err error) {
 		return e, err
 	}
 	defer d.Close()
-	return e, d.Stat(filepath.Base(path), &e)
+
+	err = d.Stat(filepath.Base(path), &e)
+	return e, err
 }
 
 // Missing returns how many directories must be created so that path exists.
@@ -136,7 +138,7 @@ const cacheSignature = "Signature: 8a477f597d28d172789f06886806bc55" // bford.in
 
 // IsCacheTag reports whether a file called [CacheTag] marks a cache.
 func IsCacheTag(content []byte) bool {
-	return len(content) >= len(cacheSignature) && string(content[:len(cacheSignature)]) == cacheSignature
+	return bytes.HasPrefix(content, []byte(cacheSignature))
 }
 
 // IsTargetFile reports whether a file with this name may be the public description of a target. Package upstream/folder

@@ -21,7 +21,8 @@ func knowsHoles(int) bool { return false }
 
 func noticeMapped(int, int) {}
 
-func mountRoot(int, string) bool { return false } // mountPoint compares device numbers, which is enough here
+// mountRoot returns false. mountPoint compares device numbers, which is enough here.
+func mountRoot(int, string) bool { return false }
 
 // Snapshots reports whether a directory contains only older copies of files. Only Linux knows such directories.
 func Snapshots(string, uint64) bool { return false }

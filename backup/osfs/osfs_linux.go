@@ -44,36 +44,56 @@ func Snapshots(path string, dev uint64) bool {
 	if err != nil {
 		return false
 	}
+
 	number := fmt.Sprintf("%d:%d", unix.Major(dev), unix.Minor(dev))
 	for line := range strings.Lines(string(text)) {
 		mount, kind, _ := strings.Cut(line, " - ")
-		if f := strings.Fields(mount); len(f) > 2 && f[2] == number && !strings.HasPrefix(kind, "btrfs ") {
+		fields := strings.Fields(mount)
+		isDevice := len(fields) > 2 && fields[2] == number
+		if isDevice && !strings.HasPrefix(kind, "btrfs ") {
 			return strings.HasPrefix(kind, "fuse.coffer ")
 		}
 	}
-	return btrfsSnapshots(path) // mountinfo does not list the devices of subvolumes
+
+	// mountinfo does not list the devices of subvolumes.
+	return btrfsSnapshots(path)
 }
 
+// btrfsSnapshots reports whether path is the subvolume of Snapper, or a read-only snapshot.
 func btrfsSnapshots(path string) bool {
-	const getSubvolInfo, subvolumeInode, readOnly = 0x81f8943c, 256, 1
-	var info struct { // btrfs_ioctl_get_subvol_info_args
-		_            [288]byte
-		flags        uint64
-		uuid, parent [16]byte
-		_            [176]byte
-	}
-	var fs unix.Statfs_t
-	var st unix.Stat_t
+	const (
+		getSubvolInfo  = 0x81f8943c // BTRFS_IOC_GET_SUBVOL_INFO
+		subvolumeInode = 256
+		readOnly       = 1
+	)
+
 	fd, err := openTop(path)
 	if err != nil {
 		return false
 	}
 	defer unix.Close(fd)
-	if unix.Fstatfs(fd, &fs) != nil || uint32(fs.Type) != unix.BTRFS_SUPER_MAGIC || unix.Fstat(fd, &st) != nil || st.Ino != subvolumeInode {
+
+	var fs unix.Statfs_t
+	if unix.Fstatfs(fd, &fs) != nil || uint32(fs.Type) != unix.BTRFS_SUPER_MAGIC {
 		return false
 	}
-	_, _, e := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), getSubvolInfo, uintptr(unsafe.Pointer(&info)))
-	return strings.HasSuffix(path, "/.snapshots") || e == 0 && info.flags&readOnly != 0 && info.parent != [16]byte{}
+	var st unix.Stat_t
+	if unix.Fstat(fd, &st) != nil || st.Ino != subvolumeInode {
+		return false
+	}
+	if strings.HasSuffix(path, "/.snapshots") {
+		return true
+	}
+
+	// This is btrfs_ioctl_get_subvol_info_args. Only a snapshot has a parent.
+	var info struct {
+		_            [288]byte
+		flags        uint64
+		uuid, parent [16]byte
+		_            [176]byte
+	}
+	_, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), getSubvolInfo, uintptr(unsafe.Pointer(&info)))
+	return errno == 0 && info.flags&readOnly != 0 && info.parent != [16]byte{}
 }
 
 // knowsHoles reports whether holes are really empty. Some versions of ZFS may also report a hole where
@@ -89,7 +109,8 @@ func knowsHoles(fd int) bool {
 // starts to write these bytes. Otherwise, the next backup could miss later changes.
 func noticeMapped(fd, n int) {
 	if at, err := unix.Seek(fd, 0, io.SeekCurrent); err == nil {
-		_ = unix.SyncFileRange(fd, at, int64(n), unix.SYNC_FILE_RANGE_WRITE) // some file systems cannot do this
+		// Some file systems cannot do this.
+		_ = unix.SyncFileRange(fd, at, int64(n), unix.SYNC_FILE_RANGE_WRITE)
 	}
 }
 
@@ -120,11 +141,14 @@ func visibleGroup(id uint32) uint32 {
 func mapped(file string) bool {
 	text, err := os.ReadFile(file)
 	if err != nil {
-		return true // a kernel without user namespaces
+		// The kernel has no user namespaces.
+		return true
 	}
+
 	for line := range strings.Lines(string(text)) {
 		var inside, outside, count uint64
-		if n, _ := fmt.Sscan(line, &inside, &outside, &count); n == 3 && inside <= overflowID && overflowID < inside+count {
+		n, _ := fmt.Sscan(line, &inside, &outside, &count)
+		if n == 3 && inside <= overflowID && overflowID < inside+count {
 			return true
 		}
 	}
@@ -171,12 +195,14 @@ func chmodAt(dirfd int, name string, mode uint32) error {
 		return err
 	}
 	defer unix.Close(fd)
+
 	var st unix.Stat_t
 	if err := unix.Fstat(fd, &st); err != nil {
 		return err
 	}
 	if st.Mode&unix.S_IFMT == unix.S_IFLNK {
-		return unix.ELOOP // another process has replaced the new file
+		// Another process has replaced the new file.
+		return unix.ELOOP
 	}
 	return unix.Chmod(procPath(fd, ""), mode)
 }
@@ -198,8 +224,9 @@ func syncFS(fd int) error { return unix.Syncfs(fd) }
 // setTimes is utimensat(2) with a null path, for which x/sys has no wrapper.
 func setTimes(fd int, t unix.Timespec) error {
 	ts := [2]unix.Timespec{t, t}
-	if _, _, e := unix.Syscall6(unix.SYS_UTIMENSAT, uintptr(fd), 0, uintptr(unsafe.Pointer(&ts)), 0, 0, 0); e != 0 {
-		return e
+	_, _, errno := unix.Syscall6(unix.SYS_UTIMENSAT, uintptr(fd), 0, uintptr(unsafe.Pointer(&ts)), 0, 0, 0)
+	if errno != 0 {
+		return errno
 	}
 	return nil
 }

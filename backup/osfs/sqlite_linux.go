@@ -1,6 +1,7 @@
 package osfs
 
 import (
+	"sync"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -27,33 +28,63 @@ func (d *Dir) HoldLog(database string) (release func()) {
 	if err != nil {
 		return func() {}
 	}
-	done, ended := make(chan struct{}), make(chan struct{})
-	size := func() int64 {
+
+	logSize := func() int64 {
+		// A missing log has size 0.
 		var e tree.Entry
-		_ = d.Stat(database+WAL, &e) // a missing log has size 0
+		_ = d.Stat(database+WAL, &e)
 		return e.Size
 	}
+
 	var fs unix.Statfs_t
+	held := shm.locked(connected) && unix.Fstatfs(shm.fd, &fs) == nil && shm.lockAsReader()
+	if !held {
+		shm.Close()
+		return func() {}
+	}
+	free := int64(fs.Bavail) * int64(fs.Bsize)
+	limit := logSize() + min(maxGrowth, free/10)
+
+	done := make(chan struct{})
+	var holder sync.WaitGroup
+	holder.Go(func() {
+		// Closing the file releases the lock.
+		defer shm.Close()
+		shm.waitWhileHarmless(done, func() bool { return logSize() <= limit })
+	})
+	return func() {
+		close(done)
+		holder.Wait()
+	}
+}
+
+// lockAsReader locks lastReader in X-shm, and reports whether this has worked.
+func (f *File) lockAsReader() bool {
 	lock := unix.Flock_t{Type: unix.F_RDLCK, Start: lastReader, Len: 1}
-	held := shm.locked(connected) && unix.Fstatfs(shm.fd, &fs) == nil && unix.FcntlFlock(uintptr(shm.fd), unix.F_OFD_SETLK, &lock) == nil
-	limit := size() + min(maxGrowth, int64(fs.Bavail)*int64(fs.Bsize)/10)
-	go func() {
-		defer close(ended)
-		defer shm.Close() // releases the lock
-		// After a crash, old versions of SQLite need lastReader to start. A program that holds writing and copying for
-		// 60 ms probably runs "PRAGMA wal_checkpoint(TRUNCATE)", which waits for the lock and blocks all writers.
-		for waiting := 0; held && waiting < 3 && shm.locked(connected) && size() <= limit; {
-			select {
-			case <-done:
-				return
-			case <-time.After(20 * time.Millisecond):
-			}
-			if waiting++; !shm.locked(writing) || !shm.locked(copying) {
-				waiting = 0
-			}
+	return unix.FcntlFlock(uintptr(f.fd), unix.F_OFD_SETLK, &lock) == nil
+}
+
+// waitWhileHarmless returns when done is closed, or when the lock on X-shm may begin to disturb an app:
+//
+//   - No program has the database open. After a crash, old versions of SQLite need lastReader to start.
+//   - The log has grown too much.
+//   - A program holds writing and copying for 60 ms. It probably runs "PRAGMA wal_checkpoint(TRUNCATE)", which waits
+//     for the lock and blocks all writers.
+func (f *File) waitWhileHarmless(done <-chan struct{}, logIsSmall func() bool) {
+	blocked := 0
+	for blocked < 3 && f.locked(connected) && logIsSmall() {
+		select {
+		case <-done:
+			return
+		case <-time.After(20 * time.Millisecond):
 		}
-	}()
-	return func() { close(done); <-ended }
+
+		if f.locked(writing) && f.locked(copying) {
+			blocked++
+		} else {
+			blocked = 0
+		}
+	}
 }
 
 // locked reports whether another program has locked a byte.

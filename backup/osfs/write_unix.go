@@ -112,8 +112,10 @@ func (d *Dir) OwnsNew() bool {
 	var st unix.Stat_t
 	var xattrs []byte
 	uid, gid := processIDs()
+
 	err := d.with(func(fd int) error {
-		xattrs, _ = grow(func(b []byte) (int, error) { return listXattrs(fd, b) }) // fails if the file system has no ACLs
+		// This fails if the file system has no ACLs.
+		xattrs, _ = grow(func(b []byte) (int, error) { return listXattrs(fd, b) })
 		return unix.Fstat(fd, &st)
 	})
 	return err == nil && st.Uid == uid && st.Gid == gid && !strings.Contains(string(xattrs), aclPrefix)
@@ -123,11 +125,14 @@ func (d *Dir) OwnsNew() bool {
 // module cache of Go. Allow returns the old mode, or 0 if it changed nothing.
 func (d *Dir) Allow() (was uint32) {
 	uid, _ := processIDs()
-	_ = d.with(func(fd int) error { // if this fails, the next operation returns the error
+
+	// If this fails, the next operation returns the error.
+	_ = d.with(func(fd int) error {
 		var st unix.Stat_t
 		if uid == 0 || unix.Fstat(fd, &st) != nil || st.Uid != uid || st.Mode&0o700 == 0o700 {
 			return nil
 		}
+
 		mode := uint32(st.Mode) & 0o7777
 		if err := unix.Fchmod(fd, mode|0o700); err != nil {
 			return err
@@ -170,15 +175,20 @@ func apply(fd int, e *tree.Entry, isNew bool) error {
 		errs = append(errs, withOwner(err, func(now *unix.Stat_t) error { return unix.Fstat(fd, now) }))
 		mode &^= unix.S_ISUID | unix.S_ISGID
 	}
+
 	if !isNew {
 		errs = append(errs, removeXattrs(fd, e))
 	}
+
+	// The owner can only set attributes of a file that he may write.
 	first := mode
 	if len(e.Xattrs) > 0 {
-		first |= unix.S_IWUSR // the owner can only set attributes of a file that he may write
+		first |= unix.S_IWUSR
 	}
 	err := unix.Fchmod(fd, first)
-	for _, x := range slices.Backward(e.Xattrs) { // "user" before "system": an ACL can make the file read-only
+
+	// "user" comes before "system", because an ACL can make the file read-only.
+	for _, x := range slices.Backward(e.Xattrs) {
 		if err := unix.Fsetxattr(fd, x.Name, x.Value, 0); err != nil {
 			errs = append(errs, fmt.Errorf("setting extended attribute %s: %w", x.Name, err))
 		}
@@ -189,6 +199,7 @@ func apply(fd int, e *tree.Entry, isNew bool) error {
 	if err != nil {
 		errs = append(errs, fmt.Errorf("setting the mode: %w", err))
 	}
+
 	if err := setTimes(fd, timespec(e.Mtime)); err != nil {
 		errs = append(errs, fmt.Errorf("setting the times: %w", err))
 	}
@@ -199,14 +210,15 @@ func apply(fd int, e *tree.Entry, isNew bool) error {
 func applyAt(dirfd int, name string, e *tree.Entry) error {
 	var errs []error
 	mode := modeOf(e)
-	if err := chown(e, false, func(uid, gid int) error {
-		return unix.Fchownat(dirfd, name, uid, gid, unix.AT_SYMLINK_NOFOLLOW)
-	}); err != nil {
+	setOwner := func(uid, gid int) error { return unix.Fchownat(dirfd, name, uid, gid, unix.AT_SYMLINK_NOFOLLOW) }
+	if err := chown(e, false, setOwner); err != nil {
 		stat := func(now *unix.Stat_t) error { return unix.Fstatat(dirfd, name, now, unix.AT_SYMLINK_NOFOLLOW) }
 		errs = append(errs, withOwner(err, stat))
 		mode &^= unix.S_ISUID | unix.S_ISGID
 	}
-	if e.Type != tree.Symlink { // symlinks have no mode
+
+	// Symlinks have no mode.
+	if e.Type != tree.Symlink {
 		if err := chmodAt(dirfd, name, mode); err != nil {
 			errs = append(errs, fmt.Errorf("setting the mode: %w", err))
 		}
@@ -214,6 +226,7 @@ func applyAt(dirfd int, name string, e *tree.Entry) error {
 	if err := setXattrsAt(dirfd, name, e); err != nil {
 		errs = append(errs, err)
 	}
+
 	t := timespec(e.Mtime)
 	if err := unix.UtimesNanoAt(dirfd, name, []unix.Timespec{t, t}, unix.AT_SYMLINK_NOFOLLOW); err != nil {
 		errs = append(errs, fmt.Errorf("setting the times: %w", err))
@@ -223,11 +236,16 @@ func applyAt(dirfd int, name string, e *tree.Entry) error {
 
 // removeXattrs removes the extended attributes that e does not have.
 func removeXattrs(fd int, e *tree.Entry) error {
+	extra := extraXattrs(e, func(b []byte) (int, error) { return listXattrs(fd, b) })
+	if len(extra) == 0 {
+		return nil
+	}
+
+	// The owner can only remove attributes of a file that he may write.
+	_ = unix.Fchmod(fd, 0o700)
+
 	var errs []error
-	for i, name := range extraXattrs(e, func(b []byte) (int, error) { return listXattrs(fd, b) }) {
-		if i == 0 {
-			_ = unix.Fchmod(fd, 0o700) // the owner can only remove attributes of a file that he may write
-		}
+	for _, name := range extra {
 		if err := unix.Fremovexattr(fd, name); err != nil {
 			errs = append(errs, fmt.Errorf("removing extended attribute %s: %w", name, err))
 		}
@@ -238,10 +256,11 @@ func removeXattrs(fd int, e *tree.Entry) error {
 // extraXattrs returns the ACLs and the user's attributes of a file that e does not have. A new file may inherit ACLs
 // from its directory, which would give other users access.
 func extraXattrs(e *tree.Entry, list func([]byte) (int, error)) []string {
-	names, _ := grow(list) // after an error, there are none
+	// After an error, there are none.
+	names, _ := grow(list)
 	return slices.DeleteFunc(xattrNames(names), func(name string) bool {
-		return !strings.HasPrefix(name, "user.") && !strings.HasPrefix(name, aclPrefix) ||
-			slices.ContainsFunc(e.Xattrs, func(x tree.Xattr) bool { return x.Name == name })
+		removable := strings.HasPrefix(name, "user.") || strings.HasPrefix(name, aclPrefix)
+		return !removable || slices.ContainsFunc(e.Xattrs, func(x tree.Xattr) bool { return x.Name == name })
 	})
 }
 
@@ -254,10 +273,15 @@ func modeOf(e *tree.Entry) uint32 {
 	return e.Mode
 }
 
+// chown uses call to give a file the owner of e, if necessary.
 func chown(e *tree.Entry, isNew bool, call func(uid, gid int) error) error {
-	if uid, gid := processIDs(); (uid != 0 || isNew) && uid == e.UID && gid == e.GID {
-		return nil // a new file belongs to this process already
+	// A new file belongs to this process already.
+	uid, gid := processIDs()
+	isSelf := uid == e.UID && gid == e.GID
+	if isSelf && (uid != 0 || isNew) {
+		return nil
 	}
+
 	if err := call(int(int32(e.UID)), int(int32(e.GID))); err != nil {
 		return fmt.Errorf("setting the owner %d:%d: %w", e.UID, e.GID, err)
 	}

@@ -18,10 +18,10 @@ import (
 func (d *Dir) Mkdir(name string) error {
 	return d.with(func(dir handle) error {
 		h, err := openat(dir, name, windows.FILE_LIST_DIRECTORY, windows.FILE_CREATE, windows.FILE_DIRECTORY_FILE)
-		if err == nil {
-			err = windows.CloseHandle(h)
+		if err != nil {
+			return err
 		}
-		return err
+		return windows.CloseHandle(h)
 	})
 }
 
@@ -30,20 +30,24 @@ func (d *Dir) Make(e *tree.Entry) error {
 	if e.Type != tree.Symlink {
 		return errors.New("not possible on Windows")
 	}
+
 	err := d.with(func(dir handle) error {
 		path, err := pathOf(dir)
-		if err == nil {
-			err = os.Symlink(filepath.FromSlash(e.Target), path+`\`+e.Name)
+		if err != nil {
+			return err
 		}
-		return err
+		return os.Symlink(filepath.FromSlash(e.Target), path+`\`+e.Name)
 	})
+
 	if errors.Is(err, windows.ERROR_PRIVILEGE_NOT_HELD) {
 		return errors.New("only administrators may make symbolic links, unless the developer mode of Windows is on")
 	}
 	if err != nil {
 		return err
 	}
-	return d.Stat(e.Name, new(tree.Entry)) // fails if path led to another directory
+
+	// This fails if the path led to another directory.
+	return d.Stat(e.Name, new(tree.Entry))
 }
 
 // Link gives a file another name, which must be free.
@@ -55,12 +59,18 @@ func (d *Dir) Link(name string, to *Dir, as string) error {
 // Rename moves a name. It replaces a file, but not a directory that has entries.
 func (d *Dir) Rename(name string, to *Dir, as string) error {
 	const fileRenameInformationEx = 65
+	const replace = windows.FILE_RENAME_REPLACE_IF_EXISTS
+	const flags = replace | windows.FILE_RENAME_POSIX_SEMANTICS | windows.FILE_RENAME_IGNORE_READONLY_ATTRIBUTE
+
 	// Only this call can replace a file that another program has open.
-	err := d.rename(name, to, as, windows.DELETE, windows.FILE_RENAME_REPLACE_IF_EXISTS|windows.FILE_RENAME_POSIX_SEMANTICS|windows.FILE_RENAME_IGNORE_READONLY_ATTRIBUTE, fileRenameInformationEx)
-	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist) || errors.Is(err, windows.ERROR_NOT_SAME_DEVICE) {
+	err := d.rename(name, to, as, windows.DELETE, flags, fileRenameInformationEx)
+	aboutNames := errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrExist)
+	if err == nil || aboutNames || errors.Is(err, windows.ERROR_NOT_SAME_DEVICE) {
 		return err
 	}
-	return d.rename(name, to, as, windows.DELETE, windows.FILE_RENAME_REPLACE_IF_EXISTS, windows.FileRenameInformation) // FAT, older systems
+
+	// FAT and older systems know only this call.
+	return d.rename(name, to, as, windows.DELETE, replace, windows.FileRenameInformation)
 }
 
 // Move moves a name. If the new name exists, the error is fs.ErrExist.
@@ -76,6 +86,7 @@ func (d *Dir) rename(name string, to *Dir, as string, access, flags, class uint3
 	if strings.ContainsAny(as, `\/:`) {
 		return windows.ERROR_INVALID_NAME
 	}
+
 	text, err := windows.UTF16FromString(as)
 	if err != nil {
 		return err
@@ -86,10 +97,12 @@ func (d *Dir) rename(name string, to *Dir, as string, access, flags, class uint3
 		length uint32
 		name   [256]uint16 // the longest name, and a zero
 	}
-	info.flags, info.length = flags, uint32(len(text)-1)*2
+	info.flags = flags
+	info.length = uint32(len(text)-1) * 2
 	if copy(info.name[:], text) < len(text) {
 		return windows.ERROR_FILENAME_EXCED_RANGE
 	}
+
 	return d.with(func(from handle) error {
 		h, err := openat(from, name, access, windows.FILE_OPEN, windows.FILE_OPEN_REPARSE_POINT)
 		if err != nil {
@@ -99,7 +112,8 @@ func (d *Dir) rename(name string, to *Dir, as string, access, flags, class uint3
 		return to.with(func(dir handle) error {
 			info.dir = dir
 			var status windows.IO_STATUS_BLOCK
-			return errno(windows.NtSetInformationFile(h, &status, (*byte)(unsafe.Pointer(&info)), uint32(unsafe.Sizeof(info)), class))
+			size := uint32(unsafe.Sizeof(info))
+			return errno(windows.NtSetInformationFile(h, &status, (*byte)(unsafe.Pointer(&info)), size, class))
 		})
 	})
 }
@@ -114,22 +128,26 @@ func (d *Dir) Remove(name string) error {
 
 func (d *Dir) remove(name string) error {
 	return d.with(func(dir handle) error {
-		h, err := openat(dir, name, windows.DELETE|windows.FILE_WRITE_ATTRIBUTES, windows.FILE_OPEN, windows.FILE_OPEN_REPARSE_POINT)
+		const access = windows.DELETE | windows.FILE_WRITE_ATTRIBUTES
+		h, err := openat(dir, name, access, windows.FILE_OPEN, windows.FILE_OPEN_REPARSE_POINT)
 		if err != nil {
 			return err
 		}
 		defer windows.CloseHandle(h)
+
 		set := func(class uint32, info *uint32) error {
 			var status windows.IO_STATUS_BLOCK
 			return errno(windows.NtSetInformationFile(h, &status, (*byte)(unsafe.Pointer(info)), 4, class))
 		}
-		flags := uint32(windows.FILE_DISPOSITION_DELETE | windows.FILE_DISPOSITION_POSIX_SEMANTICS | windows.FILE_DISPOSITION_IGNORE_READONLY_ATTRIBUTE)
-		if err := set(windows.FileDispositionInformationEx, &flags); err == nil || errors.Is(err, windows.ERROR_DIR_NOT_EMPTY) {
+		flags := uint32(windows.FILE_DISPOSITION_DELETE | windows.FILE_DISPOSITION_POSIX_SEMANTICS |
+			windows.FILE_DISPOSITION_IGNORE_READONLY_ATTRIBUTE)
+		err = set(windows.FileDispositionInformationEx, &flags)
+		if err == nil || errors.Is(err, windows.ERROR_DIR_NOT_EMPTY) {
 			return err
 		}
+
 		// On FAT and older systems, the name disappears after all programs have closed the file.
-		writable := basicInfo{attributes: windows.FILE_ATTRIBUTE_NORMAL}
-		_ = windows.SetFileInformationByHandle(h, windows.FileBasicInfo, (*byte)(unsafe.Pointer(&writable)), uint32(unsafe.Sizeof(writable)))
+		_ = setBasicInfo(h, &basicInfo{attributes: windows.FILE_ATTRIBUTE_NORMAL})
 		yes := uint32(1)
 		return set(windows.FileDispositionInformation, &yes)
 	})

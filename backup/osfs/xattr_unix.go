@@ -22,16 +22,18 @@ func xattrs(fd int) ([]tree.Xattr, error) {
 
 func readXattrs(list func([]byte) (int, error), get func(string, []byte) (int, error)) ([]tree.Xattr, error) {
 	names, err := grow(list)
-	if absent(err) || err == nil && len(names) == 0 {
+	if absent(err) || (err == nil && len(names) == 0) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("listing extended attributes: %w", err)
 	}
+
 	var out []tree.Xattr
 	for _, name := range xattrNames(names) {
 		value, err := grow(func(b []byte) (int, error) { return get(name, b) })
-		if absent(err) { // removed since, or hidden from this user
+		if absent(err) {
+			// It was removed since, or is hidden from this user.
 			continue
 		}
 		if err != nil {
@@ -39,6 +41,7 @@ func readXattrs(list func([]byte) (int, error), get func(string, []byte) (int, e
 		}
 		out = append(out, tree.Xattr{Name: name, Value: bytes.Clone(value)})
 	}
+
 	slices.SortFunc(out, func(a, b tree.Xattr) int { return strings.Compare(a.Name, b.Name) })
 	return out, nil
 }
@@ -50,8 +53,10 @@ func grow(call func([]byte) (int, error)) ([]byte, error) {
 		if err != nil || n == 0 {
 			return nil, err
 		}
+
 		b := make([]byte, n)
-		if n, err = call(b); err != unix.ERANGE {
+		n, err = call(b)
+		if err != unix.ERANGE {
 			return b[:max(n, 0)], err
 		}
 	}
@@ -59,5 +64,6 @@ func grow(call func([]byte) (int, error)) ([]byte, error) {
 
 // absent reports whether the error means that there is no such attribute, or that this user cannot see it.
 func absent(err error) bool {
-	return errors.Is(err, unix.ENOTSUP) || errors.Is(err, errNoXattr) || errors.Is(err, unix.EPERM) || errors.Is(err, unix.ENOSYS)
+	unsupported := errors.Is(err, unix.ENOTSUP) || errors.Is(err, unix.ENOSYS)
+	return unsupported || errors.Is(err, errNoXattr) || errors.Is(err, unix.EPERM)
 }
