@@ -10,7 +10,8 @@ import (
 // clearOthers moves files to Replaced if the snapshot does not contain them. A mounted file system stays if the
 // snapshot does not describe it.
 func (x *restorer) clearOthers(d *outDir, entries []tree.Entry) {
-	if d.fresh || d.mounted && d.e.Flags&tree.Mounted == 0 || x.o.SpareCaches && isCache(d.Dir) {
+	foreignMount := d.mounted && d.e.Flags&tree.Mounted == 0
+	if d.fresh || foreignMount || (x.o.SpareCaches && isCache(d.Dir)) {
 		return
 	}
 	names, err := d.Names()
@@ -20,21 +21,26 @@ func (x *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 
 	saved := make(map[string]bool, len(entries))
 	naming := x.naming()
-	for _, n := range x.fit(entries) {
-		saved[naming.Key(n)] = true
+	for _, name := range x.fit(entries) {
+		saved[naming.Key(name)] = true
 	}
-	for _, n := range names {
-		db, isLog := osfs.DatabaseOf(n)
+
+	for _, name := range names {
+		isReplacedDir := name == Replaced && d == d.replaced.top
+		db, isLog := osfs.DatabaseOf(name)
 		switch {
-		case saved[naming.Key(n)] || n == Replaced && d == d.replaced.top:
-		case isLog && saved[naming.Key(db)] && d.regular(n).Type != 0 && d.hasDatabase(db): // it moves with its database, or stays
-		case isTemp(n):
+		case saved[naming.Key(name)] || isReplacedDir:
+			// It stays.
+		case isLog && saved[naming.Key(db)] && d.regular(name).Type != 0 && d.hasDatabase(db):
+			// It moves with its database, or stays.
+		case isTemp(name):
 			x.touch(d)
-			err = errors.Join(err, d.Remove(n))
+			err = errors.Join(err, d.Remove(name))
 		default:
-			x.clear(d, n)
+			x.clear(d, name)
 		}
 	}
+
 	if err != nil {
 		x.log.Warn(d.path, err)
 	}
@@ -50,6 +56,7 @@ func (x *restorer) clear(d *outDir, name string) {
 	some, all, err := x.spares(d.Dir, name, tree.Join(d.rel, name))
 	switch {
 	case err != nil || all:
+		// Nothing moves.
 	case some:
 		err = x.clearInside(d, name)
 	default:
@@ -60,17 +67,28 @@ func (x *restorer) clear(d *outDir, name string) {
 	}
 }
 
+// clearInside clears the entries of a directory that must stay, because some of its files must.
 func (x *restorer) clearInside(d *outDir, name string) (err error) {
-	sub := &outDir{parent: d, name: name, path: tree.Join(d.path, name), rel: tree.Join(d.rel, name), replaced: d.replaced}
-	if sub.Dir, err = d.Dir.Dir(name); err != nil {
+	sub := &outDir{
+		parent:   d,
+		name:     name,
+		path:     tree.Join(d.path, name),
+		rel:      tree.Join(d.rel, name),
+		replaced: d.replaced,
+	}
+	sub.Dir, err = d.Dir.Dir(name)
+	if err != nil {
 		return err
 	}
 	var old tree.Entry
 	if err := sub.Stat("", &old); err != nil {
 		return err
 	}
+
+	// finishDirs restores the mode of each directory in the list.
 	x.enter(sub, &old)
-	x.all = append(x.all, sub) // so that finishDirs restores its mode
+	x.all = append(x.all, sub)
+
 	names, err := sub.Names()
 	for _, n := range names {
 		x.clear(sub, n)
@@ -85,14 +103,14 @@ func (x *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err e
 	if err := in.Stat(name, &e); err != nil {
 		return false, false, err
 	}
-	dir := e.Type == tree.Dir
-	all = e.Type == 0 || dir && e.Flags&tree.Mounted != 0 || x.isOwn(&e) || x.rules.Match(rel, dir) || x.o.Spare != nil && x.o.Spare(rel, dir, e.Size)
 
-	// Backups lack a file that exists only in the cloud, and its removal would reach the cloud.
-	all = all || e.InCloud
-	if all || !dir {
-		return all, all, nil
+	if x.sparesEntry(&e, rel) {
+		return true, true, nil
 	}
+	if e.Type != tree.Dir {
+		return false, false, nil
+	}
+
 	d, err := in.Dir(name)
 	if err != nil {
 		return false, false, err
@@ -106,17 +124,34 @@ func (x *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err e
 		return true, true, nil
 	}
 
-	for _, n := range names {
-		if x.o.SpareCaches && n == osfs.CacheTag && isCache(d) || osfs.IsTargetFile(n) && x.isTarget(d, n) {
+	for _, child := range names {
+		marksCache := x.o.SpareCaches && child == osfs.CacheTag && isCache(d)
+		marksTarget := osfs.IsTargetFile(child) && x.isTarget(d, child)
+		if marksCache || marksTarget {
 			return true, true, nil
 		}
-		found, _, err := x.spares(d, n, tree.Join(rel, n))
+
+		found, _, err := x.spares(d, child, tree.Join(rel, child))
 		if err != nil {
-			return some, all, err
+			return some, false, err
 		}
 		some = some || found
 	}
-	return some, all, nil
+	return some, false, nil
+}
+
+// sparesEntry reports whether an existing file or directory must stay, whatever it contains.
+func (x *restorer) sparesEntry(e *tree.Entry, rel string) bool {
+	isDir := e.Type == tree.Dir
+	isSocket := e.Type == 0
+	isMountPoint := isDir && e.Flags&tree.Mounted != 0
+	if isSocket || isMountPoint || x.isOwn(e) || x.rules.Match(rel, isDir) {
+		return true
+	}
+
+	// Backups lack a file that exists only in the cloud, and its removal would reach the cloud.
+	leftOut := x.o.Spare != nil && x.o.Spare(rel, isDir, e.Size)
+	return leftOut || e.InCloud
 }
 
 // isTarget reports whether a directory contains backups. file is the name of the file that identifies

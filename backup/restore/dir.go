@@ -23,7 +23,7 @@ type outDir struct {
 	rel      string                     // path in the snapshot
 	e        *tree.Entry                // attributes to set at the end; nil for a directory that existed
 	fresh    bool                       // made by this restore
-	before   atomic.Pointer[tree.Entry] // attributes of an existing directory; nil after they are in the record for Undo
+	before   atomic.Pointer[tree.Entry] // attributes of an existing directory; nil once they are recorded for Undo
 	touched  sync.Once
 	was      uint32       // original mode, while the owner temporarily has more rights; otherwise 0
 	ours     bool         // new files get the owner and group of this process
@@ -47,10 +47,12 @@ func (d *outDir) itself() string {
 	return d.parent.below(d.name)
 }
 
-// makeDir creates a directory, or opens the existing one. If this fails, it reports the error and returns nil.
+// makeDir creates a directory, or opens the existing one. If this fails, it reports the error and returns nil. With
+// passed, an existing directory keeps its attributes.
 func (x *restorer) makeDir(up *outDir, e *tree.Entry, rel string, passed bool) *outDir {
-	only := *e // do not keep the whole list of entries in memory
-	d := &outDir{parent: up, name: e.Name, path: tree.Join(up.path, e.Name), rel: rel, e: &only}
+	// Copy the entry, so that the whole list of entries need not stay in memory.
+	d := &outDir{parent: up, name: e.Name, path: tree.Join(up.path, e.Name), rel: rel, e: new(*e)}
+
 	x.nDirs.Add(1)
 	err := x.openDir(up, d)
 	if errors.Is(err, errOwn) {
@@ -60,12 +62,15 @@ func (x *restorer) makeDir(up *outDir, e *tree.Entry, rel string, passed bool) *
 		x.log.Failed(d.path, fmt.Errorf("creating the directory: %w", err))
 		return nil
 	}
-	if d.replaced = up.replaced; d.mounted {
+
+	d.replaced = up.replaced
+	if d.mounted {
 		d.replaced = &replacedDir{top: d}
 	}
 	if passed {
 		x.passed(d)
 	}
+
 	x.all = append(x.all, d)
 	return d
 }
@@ -73,38 +78,47 @@ func (x *restorer) makeDir(up *outDir, e *tree.Entry, rel string, passed bool) *
 // errOwn means that a folder belongs to coffer, so a restore must not change it.
 var errOwn = errors.New("belongs to coffer")
 
-func (x *restorer) openDir(up, d *outDir) (err error) {
+// openDir opens d, which is in up. It creates d if necessary, and moves a file of this name to Replaced.
+func (x *restorer) openDir(up, d *outDir) error {
 	var old tree.Entry
-	err = up.Stat(d.name, &old)
-	switch d.fresh = errors.Is(err, fs.ErrNotExist); {
-	case d.fresh:
+	err := up.Stat(d.name, &old)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return x.createDir(up, d)
 	case err != nil:
 		return err
 	case x.isOwn(&old):
 		return errOwn
 	case old.Type != tree.Dir:
-		d.fresh = true
 		if err := x.putAside(up, &old); err != nil {
 			return err
 		}
+		return x.createDir(up, d)
 	}
-	if d.fresh {
-		x.touch(up)
-		x.record.add(up.below(d.name), step{Type: tree.Dir})
-		if err := up.Mkdir(d.name); err != nil {
-			return err
-		}
-	} else {
-		d.mounted = old.Flags&tree.Mounted != 0
-	}
-	if d.Dir, err = up.Dir.Dir(d.name); err != nil {
+
+	d.mounted = old.Flags&tree.Mounted != 0
+	d.Dir, err = up.Dir.Dir(d.name)
+	if err != nil {
 		return err
 	}
-	if d.fresh {
-		d.ours = d.OwnsNew()
-	} else {
-		x.enter(d, &old)
+	x.enter(d, &old)
+	return nil
+}
+
+// createDir creates and opens d, whose name in up is free.
+func (x *restorer) createDir(up, d *outDir) (err error) {
+	d.fresh = true
+	x.touch(up)
+	x.record.add(up.below(d.name), step{Type: tree.Dir})
+	if err := up.Mkdir(d.name); err != nil {
+		return err
 	}
+
+	d.Dir, err = up.Dir.Dir(d.name)
+	if err != nil {
+		return err
+	}
+	d.ours = d.OwnsNew()
 	return nil
 }
 
@@ -113,7 +127,9 @@ func (x *restorer) enter(d *outDir, old *tree.Entry) {
 	if x.record != nil && d.Details("", old) == nil {
 		d.before.Store(old)
 	}
-	if old.Mode&0o500 != 0o500 { // even its owner cannot see the files
+
+	// Without these rights, even its owner cannot see the files.
+	if old.Mode&0o500 != 0o500 {
 		x.touch(d)
 	}
 }
@@ -142,20 +158,33 @@ func (x *restorer) describe(d *outDir) {
 		x.relock(d)
 		return
 	}
+
 	d.was = 0
 	if err := d.Apply("", d.e); err != nil {
 		x.notApplied(d.path, d.e, err)
 	}
+
+	if before == nil {
+		return
+	}
 	var now tree.Entry
-	if before != nil && (d.Stat("", &now) != nil || d.Details("", &now) != nil || !alike(before, &now)) {
+	unchanged := d.Stat("", &now) == nil && d.Details("", &now) == nil && alike(before, &now)
+	if !unchanged {
 		x.note(d)
 	}
 }
 
 // alike reports whether the attributes of two files are the same.
 func alike(a, b *tree.Entry) bool {
-	return a.Mode == b.Mode && sameTime(a.Mtime, b.Mtime) && (!osfs.HasOwners || a.UID == b.UID && a.GID == b.GID &&
-		slices.EqualFunc(a.Xattrs, b.Xattrs, func(a, b tree.Xattr) bool { return a.Name == b.Name && bytes.Equal(a.Value, b.Value) }))
+	if a.Mode != b.Mode || !sameTime(a.Mtime, b.Mtime) {
+		return false
+	}
+	if !osfs.HasOwners {
+		return true
+	}
+
+	sameXattr := func(a, b tree.Xattr) bool { return a.Name == b.Name && bytes.Equal(a.Value, b.Value) }
+	return a.UID == b.UID && a.GID == b.GID && slices.EqualFunc(a.Xattrs, b.Xattrs, sameXattr)
 }
 
 // relock restores the original mode of a directory.
@@ -174,12 +203,14 @@ func (x *restorer) relock(d *outDir) {
 // this mode.
 func (x *restorer) passed(d *outDir) {
 	if d.fresh {
-		_ = d.Chmod(unfinishedTarget) // some file systems have no modes
+		// Some file systems have no modes.
+		_ = d.Chmod(unfinishedTarget)
 	} else if !d.unfinished() {
 		d.e = nil
 	}
 }
 
+// unfinished reports whether a restore of this user has created the directory, and did not end.
 func (d *outDir) unfinished() bool {
 	var e tree.Entry
 	return d.Stat("", &e) == nil && e.Mode == unfinishedTarget && d.Mine()
@@ -195,31 +226,36 @@ type decision struct {
 }
 
 // decide compares an entry with an existing file of the same name.
-func (x *restorer) decide(d *outDir, e *tree.Entry) (c decision, err error) {
+func (x *restorer) decide(d *outDir, e *tree.Entry) (decision, error) {
 	if d.fresh {
 		return decision{write: true, isNew: true}, nil
 	}
+
 	var old tree.Entry
-	err = d.Stat(e.Name, &old)
+	err := d.Stat(e.Name, &old)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return decision{write: true, isNew: true}, nil
 	case err != nil:
-		return c, fmt.Errorf("examining the existing file: %w", err)
+		return decision{}, fmt.Errorf("examining the existing file: %w", err)
 	case x.isOwn(&old):
-		return c, nil
+		return decision{}, nil
 	}
-	c.existing = versionOf(&old)
-	c.same = x.same(d, e, &old)
-	equal := c.same && d.Details(e.Name, &old) == nil && alike(e, &old)
-	c.same = c.same && x.mayStay(&old, equal)
-	switch {
-	case !c.same:
-		c.write = true
-	case !equal:
+
+	existing := versionOf(&old)
+	if !x.same(d, e, &old) {
+		return decision{write: true, existing: existing}, nil
+	}
+
+	sameAttributes := d.Details(e.Name, &old) == nil && alike(e, &old)
+	if !x.mayStay(&old, sameAttributes) {
+		return decision{write: true, existing: existing}, nil
+	}
+	if !sameAttributes {
 		x.describeFile(d, e, &old)
 	}
-	return c, nil
+	return decision{same: true, existing: existing}, nil
+
 }
 
 // same reports whether an existing file has the type and content of e. Its attributes may differ, because describeFile
@@ -256,6 +292,7 @@ func (x *restorer) describeFile(d *outDir, e, old *tree.Entry) {
 	if err := d.Apply(e.Name, e); err != nil {
 		x.notApplied(tree.Join(d.path, e.Name), e, err)
 	}
+
 	var now tree.Entry
 	if d.Stat(e.Name, &now) == nil && d.Details(e.Name, &now) == nil && !alike(old, &now) {
 		x.record.changed(d.below(e.Name), old, &now)
@@ -266,7 +303,8 @@ func (x *restorer) describeFile(d *outDir, e, old *tree.Entry) {
 // the digits, and FAT stores only even seconds.
 func sameTime(set, now tree.Time) bool {
 	step := time.Nanosecond
-	for ; step < time.Second && now.Nsec%uint32(10*step) == 0; step *= 10 {
+	for step < time.Second && now.Nsec%uint32(10*step) == 0 {
+		step *= 10
 	}
 	if step == time.Second {
 		step *= 2
@@ -287,25 +325,32 @@ func (x *restorer) special(d *outDir, e *tree.Entry) {
 // makeSpecial makes a symlink, device or FIFO that is not a hard link to an earlier one.
 func (x *restorer) makeSpecial(d *outDir, e *tree.Entry) {
 	path := tree.Join(d.path, e.Name)
-	only := *e // do not keep the whole list of entries in memory
-	f := &outFile{x: x, dir: d, e: &only}
-	c, err := x.decide(d, e)
-	if err == nil && c.write {
-		err = x.create(d, e.Name, fileVersion{}, func(name string) error {
-			named := *e
-			named.Name = name
-			if err := d.Make(&named); err != nil {
-				return fmt.Errorf("making it: %w", err)
-			}
-			if err := d.Apply(name, e); err != nil {
-				x.notApplied(path, e, err)
-			}
-			return nil
-		})
-	}
+	decision, err := x.decide(d, e)
 	if err != nil {
 		x.log.Failed(path, err)
-	} else if c.write || c.same {
-		x.noteFirst(f)
+		return
+	}
+
+	makeAs := func(name string) error {
+		named := *e
+		named.Name = name
+		if err := d.Make(&named); err != nil {
+			return fmt.Errorf("making it: %w", err)
+		}
+		if err := d.Apply(name, e); err != nil {
+			x.notApplied(path, e, err)
+		}
+		return nil
+	}
+	if decision.write {
+		if err := x.create(d, e.Name, fileVersion{}, makeAs); err != nil {
+			x.log.Failed(path, err)
+			return
+		}
+	}
+
+	// Copy the entry, so that the whole list of entries need not stay in memory.
+	if decision.write || decision.same {
+		x.noteFirst(&outFile{x: x, dir: d, e: new(*e)})
 	}
 }

@@ -54,12 +54,19 @@ func (x *restorer) discard(d *outDir, e, old *tree.Entry) error {
 // keepEdit moves the file with the discardName of old to Replaced. e is the restored file.
 func (x *restorer) keepEdit(d *outDir, e, old *tree.Entry) error {
 	aside := discardName(old.Name)
-	kept, err := x.prepare(d, old, creation(e))
-	if err == nil {
-		err = move((*osfs.Dir).MoveAway, d.Dir, aside, kept.Dir, old.Name)
-	}
-	if err != nil {
+	if err := x.moveEdit(d, e, old); err != nil {
 		return fmt.Errorf("a program has just saved it, and this version is now called %s: %w", aside, err)
+	}
+	return nil
+}
+
+func (x *restorer) moveEdit(d *outDir, e, old *tree.Entry) error {
+	kept, err := x.prepare(d, old, creation(e))
+	if err != nil {
+		return err
+	}
+	if err := move((*osfs.Dir).MoveAway, d.Dir, discardName(old.Name), kept.Dir, old.Name); err != nil {
+		return err
 	}
 
 	x.moved(d, old.Name, kept)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -32,24 +33,29 @@ type outFile struct {
 	waits    bool // it belongs to a database, and keeps its tempName when it is complete
 }
 
+// inProgress reports whether chunks of the file are still to come.
+func (f *outFile) inProgress() bool { return f.left.Load() > 0 && !f.failed.Load() }
+
 // write writes one chunk. After the last chunk, it completes the file.
 func (f *outFile) write(off int64, data []byte) {
 	file, err := f.acquire()
-	if err == nil {
-		err = f.put(file, off, data)
-	}
 	if err != nil {
+		f.giveUp(err)
+		f.left.Add(-1)
+		return
+	}
+
+	if err := f.put(file, off, data); err != nil {
 		f.giveUp(err)
 	} else {
 		f.x.doneBytes.Add(int64(len(data)))
 	}
+
 	last := f.left.Add(-1) == 0
 	if last && !f.failed.Load() {
 		f.complete(file)
 	}
-	if file != nil {
-		f.release(last)
-	}
+	f.release(last)
 }
 
 // zeroBlock is the size of the blocks in which put looks for zeros.
@@ -62,27 +68,37 @@ func (f *outFile) put(file *osfs.File, off int64, data []byte) error {
 		_, err := file.WriteAt(data, off)
 		return err
 	}
+
 	for len(data) > 0 {
-		n := int(min(int64(len(data)), zeroBlock-off%zeroBlock))
-		zeros := isZero(data[:n])
-		for n < len(data) {
-			next := min(len(data)-n, zeroBlock)
-			if isZero(data[n:n+next]) != zeros {
-				break
-			}
-			n += next
-		}
+		n, zeros := nextRun(off, data)
 		if !zeros {
 			if _, err := file.WriteAt(data[:n], off); err != nil {
 				return err
 			}
 		}
-		off, data = off+int64(n), data[n:]
+		off += int64(n)
+		data = data[n:]
 	}
 	return nil
 }
 
-func isZero(b []byte) bool { return len(b) == 0 || b[0] == 0 && bytes.Equal(b[1:], b[:len(b)-1]) }
+// nextRun returns the length of the first blocks of data that all contain only zeros, or that all contain other bytes.
+// off is the offset of data in its file.
+func nextRun(off int64, data []byte) (n int, zeros bool) {
+	n = int(min(int64(len(data)), zeroBlock-off%zeroBlock))
+	zeros = isZero(data[:n])
+	for n < len(data) {
+		next := min(len(data)-n, zeroBlock)
+		if isZero(data[n:n+next]) != zeros {
+			break
+		}
+		n += next
+	}
+	return n, zeros
+}
+
+// isZero reports whether b contains only zeros: the first byte is zero, and each byte equals the one before it.
+func isZero(b []byte) bool { return len(b) == 0 || (b[0] == 0 && bytes.Equal(b[1:], b[:len(b)-1])) }
 
 // complete sets the size and metadata of a file whose data is written.
 func (f *outFile) complete(file *osfs.File) {
@@ -101,14 +117,16 @@ func (f *outFile) complete(file *osfs.File) {
 			return
 		}
 	}
-	err := errTwice
-	if file.Inode() != 0 {
-		if f.waits {
-			return
-		}
-		err = f.x.place(f.dir, f.e, f.replaces, f.recorded)
+
+	// If the file has no name any more, another restore has removed it.
+	if file.Inode() == 0 {
+		f.giveUp(errTwice)
+		return
 	}
-	if err != nil {
+	if f.waits {
+		return
+	}
+	if err := f.x.place(f.dir, f.e, f.replaces, f.recorded); err != nil {
 		f.giveUp(err)
 		return
 	}
@@ -116,6 +134,7 @@ func (f *outFile) complete(file *osfs.File) {
 }
 
 // errTwice means that another restore writes the same file. Both give up.
+
 var errTwice = errors.New("another restore writes the same file")
 
 // maxOpenFiles is the number of incomplete files that are open.
@@ -131,61 +150,81 @@ func (f *outFile) acquire() (*osfs.File, error) {
 	if f.failed.Load() {
 		return nil, errGivenUp
 	}
+
 	if f.file == nil {
 		file, err := f.open()
 		if err != nil {
 			return nil, fmt.Errorf("opening: %w", err)
 		}
-		f.file, f.made = file, true
+		f.file = file
+		f.made = true
 		f.x.openFiles.Add(1)
 	}
 	f.users++
 	return f.file, nil
 }
 
-func (f *outFile) open() (file *osfs.File, err error) {
+// open creates the file under its tempName, or opens it again. The caller holds f.mu.
+func (f *outFile) open() (*osfs.File, error) {
 	temp := tempName(f.e.Name)
-	if f.made {
-		file, err = f.dir.Reopen(temp)
-	} else {
-		f.x.touch(f.dir)
-		if file, err = f.dir.Create(temp); errors.Is(err, fs.ErrExist) { // left by a restore that was killed
-			if err = f.dir.Remove(temp); err == nil {
-				file, err = f.dir.Create(temp)
-			}
-		}
-		if err == nil && len(f.e.Holes) > 0 {
-			file.Sparse()
-		}
+	if !f.made {
+		return f.create(temp)
 	}
+
+	file, err := f.dir.Reopen(temp)
 	if err != nil {
 		return nil, err
 	}
-	if f.made && file.Inode() != f.ino {
+	if file.Inode() != f.ino {
 		file.Close()
 		return nil, errTwice
 	}
 	return file, nil
 }
 
+func (f *outFile) create(temp string) (*osfs.File, error) {
+	f.x.touch(f.dir)
+	file, err := f.dir.Create(temp)
+	if errors.Is(err, fs.ErrExist) {
+		// A restore that was killed has left this file.
+		if err := f.dir.Remove(temp); err != nil {
+			return nil, err
+		}
+		file, err = f.dir.Create(temp)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if len(f.e.Holes) > 0 {
+		file.Sparse()
+	}
+	return file, nil
+}
+
+// release ends a use of the file. last means that no more chunks come.
 func (f *outFile) release(last bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.users--; f.users == 0 && (last || f.failed.Load() || f.x.openFiles.Load() > maxOpenFiles) {
+
+	f.users--
+	if f.users == 0 && (last || f.failed.Load() || f.x.openFiles.Load() > maxOpenFiles) {
 		f.close()
 	}
 }
 
 // close closes the file if it is open. The caller holds f.mu.
 func (f *outFile) close() {
-	if f.file != nil {
-		if f.left.Load() > 0 {
-			f.ino = f.file.Inode()
-		}
-		f.file.Close()
-		f.file = nil
-		f.x.openFiles.Add(-1)
+	if f.file == nil {
+		return
 	}
+
+	if f.left.Load() > 0 {
+		f.ino = f.file.Inode()
+	}
+	f.file.Close()
+	f.file = nil
+	f.x.openFiles.Add(-1)
 }
 
 // abandon closes and removes all incomplete files after an error. The caller ensures that nothing
@@ -194,16 +233,17 @@ func (x *restorer) abandon() {
 	for _, f := range x.batch {
 		f.mu.Lock()
 		f.close()
-		if f.made && f.left.Load() > 0 && !f.failed.Load() {
+		if f.made && f.inProgress() {
 			if err := f.dir.Remove(tempName(f.e.Name)); err != nil {
 				x.log.Warn(tree.Join(f.dir.path, f.e.Name), err)
 			}
 		}
 		f.mu.Unlock()
 	}
+
 	x.placeDatabases(true)
-	for i := len(x.all) - 1; i >= 0; i-- {
-		x.relock(x.all[i])
+	for _, d := range slices.Backward(x.all) {
+		x.relock(d)
 	}
 }
 

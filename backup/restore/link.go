@@ -32,8 +32,12 @@ func (x *restorer) noteFirst(f *outFile) {
 // can contain different contents for its names. Then they become separate files.
 func (x *restorer) linkOf(e *tree.Entry) *outFile {
 	f := x.first[linkKey{e.Device, e.Inode}]
-	if e.Flags&tree.Linked == 0 || f == nil || f.e.Type != e.Type || f.e.Size != e.Size || f.e.Target != e.Target ||
-		!slices.Equal(f.e.Content, e.Content) || !slices.Equal(f.e.Holes, e.Holes) {
+	if e.Flags&tree.Linked == 0 || f == nil {
+		return nil
+	}
+
+	sameKind := f.e.Type == e.Type && f.e.Size == e.Size && f.e.Target == e.Target
+	if !sameKind || !slices.Equal(f.e.Content, e.Content) || !slices.Equal(f.e.Holes, e.Holes) {
 		return nil
 	}
 	return f
@@ -43,12 +47,10 @@ func (x *restorer) linkOf(e *tree.Entry) *outFile {
 // of e, this file stays until f is complete.
 func (x *restorer) further(f *outFile, d *outDir, e *tree.Entry) {
 	var old tree.Entry
-	if !d.fresh {
-		if d.Stat(e.Name, &old) == nil && x.isOwn(&old) {
-			x.kept.Add(1)
-			x.doneFiles.Add(1)
-			return
-		}
+	if !d.fresh && d.Stat(e.Name, &old) == nil && x.isOwn(&old) {
+		x.kept.Add(1)
+		x.doneFiles.Add(1)
+		return
 	}
 	x.links = append(x.links, hardLink{f: f, dir: d, name: e.Name, replaces: versionOf(&old)})
 }
@@ -58,7 +60,8 @@ func (x *restorer) link(ctx context.Context) error {
 	for _, l := range x.links {
 		path := tree.Join(l.dir.path, l.name)
 		if l.f.failed.Load() {
-			x.log.Failed(path, fmt.Errorf("is a link to %s, which could not be restored", tree.Join(l.f.dir.path, l.f.e.Name)))
+			first := tree.Join(l.f.dir.path, l.f.e.Name)
+			x.log.Failed(path, fmt.Errorf("is a link to %s, which could not be restored", first))
 			continue
 		}
 

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -51,6 +52,7 @@ func (r *replacedDir) open(x *restorer, d *outDir) (keptDir, error) {
 	return r.find(x, d)
 }
 
+// find returns the counterpart of d in Replaced/TIME, and creates it if necessary. The caller holds r.mu.
 func (r *replacedDir) find(x *restorer, d *outDir) (keptDir, error) {
 	if k, ok := r.dirs[d]; ok {
 		return k, nil
@@ -59,23 +61,30 @@ func (r *replacedDir) find(x *restorer, d *outDir) (keptDir, error) {
 	if err != nil {
 		return up, err
 	}
-	k := keptDir{path: up.path + "/" + d.name}
-	x.record.add(k.path, step{Type: tree.Dir})
-	if k.Dir, err = ensureDir(up.Dir, d.name, d.Dir, 0); err == nil {
-		r.dirs[d] = k
+
+	kept := keptDir{path: up.path + "/" + d.name}
+	x.record.add(kept.path, step{Type: tree.Dir})
+	kept.Dir, err = ensureDir(up.Dir, d.name, d.Dir, 0)
+	if err != nil {
+		return kept, err
 	}
-	return k, err
+	r.dirs[d] = kept
+	return kept, nil
+
 }
 
+// make creates the folder Replaced/TIME. If this name is taken, it appends a number.
 func (r *replacedDir) make(x *restorer) (k keptDir, err error) {
 	x.touch(r.top)
 	if errors.Is(r.top.Stat(Replaced, new(tree.Entry)), fs.ErrNotExist) {
 		x.record.add(r.top.below(Replaced), step{Type: tree.Dir})
 	}
+
 	parent, err := ensureDir(r.top.Dir, Replaced, r.top.Dir, 0o700)
 	if err != nil {
 		return k, err
 	}
+
 	at := x.started.Format("2006-01-02 15.04")
 	for n := 2; ; n++ {
 		k.path = r.top.below(Replaced + "/" + at)
@@ -89,7 +98,9 @@ func (r *replacedDir) make(x *restorer) (k keptDir, err error) {
 		}
 		at = x.started.Format("2006-01-02 15.04 ") + strconv.Itoa(n)
 	}
-	if k.Dir, err = ensureDir(parent, at, r.top.Dir, 0o700); err != nil {
+
+	k.Dir, err = ensureDir(parent, at, r.top.Dir, 0o700)
+	if err != nil {
 		return k, err
 	}
 	x.log.KeptIn(tree.Join(x.o.To, k.path))
@@ -103,17 +114,18 @@ func ensureDir(in *osfs.Dir, name string, model *osfs.Dir, mode uint32) (*osfs.D
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
 	}
-	d, openErr := in.Dir(name)
-	if openErr != nil {
-		return nil, openErr
+	d, err := in.Dir(name)
+	if err != nil {
+		return nil, err
 	}
+
+	// After an error, the directory stays private.
 	var e tree.Entry
 	if model.Stat("", &e) == nil {
-		if e.Mode |= 0o700; mode != 0 {
-			e.Mode = mode
-		}
-		_ = d.Apply("", &e) // after an error, the directory stays private
+		e.Mode = cmp.Or(mode, e.Mode|0o700)
+		_ = d.Apply("", &e)
 	}
+
 	return d, nil
 }
 
@@ -126,8 +138,10 @@ func (x *restorer) prepare(d *outDir, old *tree.Entry, s step) (keptDir, error) 
 	if err != nil {
 		return kept, err
 	}
+
 	x.touch(d)
-	s.Kept, s.Old = []byte(kept.path+"/"+old.Name), old.Inode
+	s.Kept = []byte(kept.path + "/" + old.Name)
+	s.Old = old.Inode
 	x.record.add(d.below(old.Name), s)
 	return kept, nil
 }
@@ -155,11 +169,12 @@ func (x *restorer) moved(d *outDir, name string, kept keptDir) {
 
 // replace gives the name of old to the complete file with its tempName, and moves old to Replaced.
 func (x *restorer) replace(d *outDir, old *tree.Entry) error {
-	name, temp := old.Name, tempName(old.Name)
+	name := old.Name
 	var e tree.Entry
-	if err := d.Stat(temp, &e); err != nil {
+	if err := d.Stat(tempName(name), &e); err != nil {
 		return err
 	}
+
 	s := creation(&e)
 	s.New = e.Inode
 	kept, err := x.prepare(d, old, s)
@@ -205,14 +220,17 @@ func swap(d *osfs.Dir, name string, to *osfs.Dir, as string) (moved bool, err er
 // beforeMove lets tests save a file, or stop, between any two steps.
 var beforeMove = func() {}
 
-// move calls how, which is Move, MoveAway or Exchange. Only a writable directory can be moved, so move makes a
-// read-only directory writable during the call.
-func move(how func(*osfs.Dir, string, *osfs.Dir, string) error, from *osfs.Dir, name string, to *osfs.Dir, as string) error {
+// mover is [osfs.Dir.Move], [osfs.Dir.MoveAway] or [osfs.Dir.Exchange].
+type mover func(from *osfs.Dir, name string, to *osfs.Dir, as string) error
+
+// move calls how. Only a writable directory can be moved, so move makes a read-only directory writable during the call.
+func move(how mover, from *osfs.Dir, name string, to *osfs.Dir, as string) error {
 	beforeMove()
 	err := how(from, name, to, as)
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
+
 	sub, openErr := from.Dir(name)
 	if openErr != nil {
 		return err
@@ -222,6 +240,7 @@ func move(how func(*osfs.Dir, string, *osfs.Dir, string) error, from *osfs.Dir, 
 	if was == 0 {
 		return err
 	}
+
 	err = how(from, name, to, as)
 	if moved, openErr := to.Dir(as); err == nil && openErr == nil {
 		sub = moved
@@ -241,43 +260,48 @@ const tempPrefix = ".coffer-restore-"
 // isTemp reports whether a name is a result of tempName.
 func isTemp(name string) bool { return strings.HasPrefix(name, tempPrefix) }
 
-// create calls make to create a file under a temporary name, and then renames the file to name. For replaces, see
+// create calls makeAs to create a file under a temporary name, and then renames the file to name. For replaces, see
 // [restorer.place].
-func (x *restorer) create(d *outDir, name string, replaces fileVersion, make func(name string) error) error {
+func (x *restorer) create(d *outDir, name string, replaces fileVersion, makeAs func(name string) error) (err error) {
 	x.touch(d)
 	temp := tempName(name)
-	err := d.Remove(temp)
-	if err == nil {
-		err = make(temp)
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, d.Remove(temp))
+		}
+	}()
+
+	if err := d.Remove(temp); err != nil {
+		return err
 	}
+	if err := makeAs(temp); err != nil {
+		return err
+	}
+
 	var e tree.Entry
-	if err == nil {
-		err = d.Stat(temp, &e)
+	if err := d.Stat(temp, &e); err != nil {
+		return err
 	}
-	if err == nil {
-		e.Name = name
-		err = x.place(d, &e, replaces, false)
-	}
-	if err != nil {
-		err = errors.Join(err, d.Remove(temp))
-	}
-	return err
+	e.Name = name
+	return x.place(d, &e, replaces, false)
 }
 
 // place renames a complete file from its tempName. An existing file of that name moves to Replaced, even if it has
 // appeared a moment ago. With Options.Discard, the existing file is deleted if it still has the version replaces.
 // recorded means that the record for Undo already contains the new file.
 func (x *restorer) place(d *outDir, e *tree.Entry, replaces fileVersion, recorded bool) error {
-	temp, made := tempName(e.Name), creation(e)
 	var old tree.Entry
-	if d.fresh || errors.Is(d.Stat(e.Name, &old), fs.ErrNotExist) {
+	nameIsFree := d.fresh || errors.Is(d.Stat(e.Name, &old), fs.ErrNotExist)
+	if nameIsFree {
 		if !recorded {
-			x.record.add(d.below(e.Name), made)
+			x.record.add(d.below(e.Name), creation(e))
 		}
-		if err := move((*osfs.Dir).Move, d.Dir, temp, d.Dir, e.Name); !errors.Is(err, fs.ErrExist) {
+		err := move((*osfs.Dir).Move, d.Dir, tempName(e.Name), d.Dir, e.Name)
+		if !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 	}
+
 	if err := d.Stat(e.Name, &old); err != nil {
 		return fmt.Errorf("examining the existing file: %w", err)
 	}
@@ -299,6 +323,7 @@ func (x *restorer) holdsOwn(e *tree.Entry) bool {
 
 var errHoldsOwn = errors.New("a folder of this name contains coffer's own files")
 
+// The values of restorer.own.
 const (
 	ownItself = 1 + iota
 	ownInside
@@ -308,17 +333,22 @@ const (
 func (x *restorer) findOwn() {
 	x.own = make(map[linkKey]int)
 	for _, path := range x.o.Own {
-		for kind := ownItself; ; kind = ownInside {
-			if e, err := osfs.Stat(path); err == nil {
-				if key := (linkKey{e.Device, e.Inode}); x.own[key] != ownItself {
-					x.own[key] = kind
-				}
-			}
-			up := filepath.Dir(path)
-			if up == path {
-				break
-			}
-			path = up
+		x.markOwn(path, ownItself)
+		for path != filepath.Dir(path) {
+			path = filepath.Dir(path)
+			x.markOwn(path, ownInside)
 		}
+	}
+}
+
+// markOwn notes the file at path, if it exists. The mark ownItself is never replaced.
+func (x *restorer) markOwn(path string, mark int) {
+	e, err := osfs.Stat(path)
+	if err != nil {
+		return
+	}
+	key := linkKey{e.Device, e.Inode}
+	if x.own[key] != ownItself {
+		x.own[key] = mark
 	}
 }

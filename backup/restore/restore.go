@@ -50,10 +50,13 @@ type Options struct {
 	Record      string   // file for Undo; "": no undo
 	Command     string   // Undo undoes all restores of the same command together; "": only this restore
 	More        bool     // other restores of the command follow
-	Exact       bool     // also move away files that the snapshot does not contain, except those that are mounted or excluded from backups
 	SpareCaches bool     // Exact does not touch directories with a CACHEDIR.TAG
 	Verify      bool     // read all restored files again, and compare them
 	Progress    func(report.Progress)
+
+	// Exact also moves away files that the snapshot does not contain, except those that are mounted or excluded from
+	// backups.
+	Exact bool
 
 	// Spare reports whether backups leave out a path of the snapshot, so that Exact must not touch it. It may be nil.
 	Spare func(path string, dir bool, size int64) bool
@@ -64,8 +67,8 @@ type Options struct {
 	// Failed gets the error of each file that is not restored. The calls may be concurrent. It may be nil.
 	Failed func(path string, err error)
 
-	// SyncEach writes each file to the disk before it gets its name. Without it, a power cut may leave files with zeros,
-	// which the next restore repairs only if Skip does not leave them out.
+	// SyncEach writes each file to the disk before it gets its name. Without it, a power cut may leave files with
+	// zeros, which the next restore repairs only if Skip does not leave them out.
 	SyncEach bool
 
 	// Merge lets existing directories keep their attributes.
@@ -127,22 +130,43 @@ type packWants struct {
 // Run restores files. It reports files that are damaged in the repository, and continues. It returns
 // an error only if the whole restore fails.
 func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Report, error) {
-	x := &restorer{st: st, saved: &s, o: &o, ctx: ctx, rules: ignore.New(o.Exclude), owners: newOwners(s.Users, s.Groups),
-		databases: make(map[string]bool), first: make(map[linkKey]*outFile), shared: make(map[linkKey]bool), wants: make(map[pack.Name]*packWants), started: time.Now()}
+	x := &restorer{
+		st:        st,
+		saved:     &s,
+		o:         &o,
+		ctx:       ctx,
+		rules:     ignore.New(o.Exclude),
+		owners:    newOwners(s.Users, s.Groups),
+		databases: make(map[string]bool),
+		first:     make(map[linkKey]*outFile),
+		shared:    make(map[linkKey]bool),
+		wants:     make(map[pack.Name]*packWants),
+		started:   time.Now(),
+	}
 	x.naming = sync.OnceValue(func() osfs.Naming { return x.top.Naming(tempName("naming")) })
 	x.log.OnFailure = o.Failed
 	x.findOwn()
+
 	err := x.run(ctx)
 	if err != nil {
 		x.abandon()
 	}
+
 	if x.top != nil && x.top.Dir != nil {
 		x.top.Close()
 	}
 	recordErr := x.record.close(err == nil)
-	rep := x.log.Report(report.Statistics{Files: x.doneFiles.Load(), Bytes: x.doneBytes.Load(), Dirs: x.nDirs.Load(),
-		Others: x.others.Load(), Unchanged: x.kept.Load(), Read: x.received.Load()})
-	rep.Took, rep.Unowned = time.Since(x.started), !osfs.HasOwners && len(s.Users) > 0
+
+	rep := x.log.Report(report.Statistics{
+		Files:     x.doneFiles.Load(),
+		Bytes:     x.doneBytes.Load(),
+		Dirs:      x.nDirs.Load(),
+		Others:    x.others.Load(),
+		Unchanged: x.kept.Load(),
+		Read:      x.received.Load(),
+	})
+	rep.Took = time.Since(x.started)
+	rep.Unowned = !osfs.HasOwners && len(s.Users) > 0
 	rep.NewOwners = x.owners.changes()
 
 	// The disk with the record may be full or read-only, although all files have arrived on another disk.
@@ -152,14 +176,18 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 	return rep, err
 }
 
+// run takes the steps of a restore in their order.
 func (x *restorer) run(ctx context.Context) error {
-	defer report.Every(x.o.Progress, x.progress)()
+	stopProgress := report.Every(x.o.Progress, x.progress)
+	defer stopProgress()
+
 	if err := x.st.Skim(ctx); err != nil {
 		return err
 	}
 	if err := x.open(); err != nil {
 		return err
 	}
+
 	if err := x.plan(ctx); err != nil {
 		return err
 	}
@@ -170,12 +198,18 @@ func (x *restorer) run(ctx context.Context) error {
 	if err := x.link(ctx); err != nil {
 		return err
 	}
+
 	x.finishDirs()
+	return x.sync()
+}
+
+// sync makes each file system of the target durable. An error may mean that its disk has lost written files.
+func (x *restorer) sync() error {
 	for _, d := range x.all {
 		if d != x.top && !d.mounted {
 			continue
 		}
-		if err := d.Sync(); err != nil { // the disk may have lost files after they were written
+		if err := d.Sync(); err != nil {
 			return fmt.Errorf("syncing the restored files in %s: %w", d.path, err)
 		}
 	}
@@ -189,14 +223,28 @@ func (x *restorer) finishBatch(ctx context.Context) error {
 	}
 	clear(x.wants)
 	x.waiting = 0
-	var rest []*outFile
-	if n := len(x.batch); n > 0 && x.batch[n-1].left.Load() > 0 && !x.batch[n-1].failed.Load() { // this file continues in the next batch
-		x.batch, rest = x.batch[:n-1], x.batch[n-1:]
+
+	// The last file may continue in the next batch.
+	end := len(x.batch)
+	if end > 0 && x.batch[end-1].inProgress() {
+		end--
 	}
-	for _, f := range x.batch {
-		if !x.o.Verify || f.failed.Load() {
+	if x.o.Verify {
+		x.verifyAll(x.batch[:end])
+	}
+	x.batch = slices.Clone(x.batch[end:])
+
+	x.placeDatabases(false)
+	return ctx.Err()
+}
+
+// verifyAll reads complete files again, and reports those with a wrong content.
+func (x *restorer) verifyAll(files []*outFile) {
+	for _, f := range files {
+		if f.failed.Load() {
 			continue
 		}
+
 		e := *f.e
 		if f.waits {
 			e.Name = tempName(e.Name)
@@ -206,9 +254,6 @@ func (x *restorer) finishBatch(ctx context.Context) error {
 			x.log.Failed(tree.Join(f.dir.path, f.e.Name), fmt.Errorf("verifying: %w", err))
 		}
 	}
-	x.batch = slices.Clone(rest)
-	x.placeDatabases(false)
-	return ctx.Err()
 }
 
 // open creates or opens the target. The path to it may contain symlinks.
@@ -216,20 +261,25 @@ func (x *restorer) open() (err error) {
 	x.top = &outDir{path: x.o.To}
 	x.top.replaced = &replacedDir{top: x.top}
 	x.record = newRecord(x.o)
+
 	missing := osfs.Missing(x.o.To)
-	if x.made = missing > 0; x.made {
+	x.made = missing > 0
+	if x.made {
 		x.record.add("", step{Type: tree.Dir, Size: missing})
 	}
 	x.top.Dir, err = osfs.MakeAll(x.o.To)
-	var e tree.Entry
-	if err == nil {
-		err = x.top.Stat("", &e)
-	}
 	if err != nil {
 		return fmt.Errorf("opening %s: %w", x.o.To, err)
 	}
+	var e tree.Entry
+	if err := x.top.Stat("", &e); err != nil {
+		return fmt.Errorf("opening %s: %w", x.o.To, err)
+	}
+
 	if x.made {
-		_ = x.top.Chmod(unfinishedTarget) // some file systems have no modes
+		// Some file systems have no modes.
+		_ = x.top.Chmod(unfinishedTarget)
+
 		return nil
 	}
 	x.made = x.top.unfinished()
@@ -240,10 +290,12 @@ func (x *restorer) open() (err error) {
 // unfinishedTarget is the mode of a new target until the restore ends.
 const unfinishedTarget = 0o1700
 
+// plan creates the directories, and plans the files of the whole snapshot, or of Options.Paths.
 func (x *restorer) plan(ctx context.Context) error {
 	if x.saved.Root.Flags&tree.Missing != 0 {
 		return report.ErrNeverSaved
 	}
+
 	x.all = append(x.all, x.top)
 	if len(x.o.Paths) == 0 {
 		inPlace := x.o.To == x.saved.TopDir && !x.o.Merge
@@ -255,6 +307,7 @@ func (x *restorer) plan(ctx context.Context) error {
 		}
 		return x.children(ctx, x.top, x.saved.Root, "")
 	}
+
 	for _, p := range x.o.Paths {
 		if err := x.planPath(ctx, p); err != nil {
 			return err
@@ -266,47 +319,83 @@ func (x *restorer) plan(ctx context.Context) error {
 // planPath plans one path, and the directories that lead to it.
 func (x *restorer) planPath(ctx context.Context, p string) error {
 	names := tree.Split(p)
-	e, at, rel := *x.saved.Root, x.top, ""
 	if len(names) == 0 {
-		return x.children(ctx, at, &e, "")
+		return x.children(ctx, x.top, x.saved.Root, "")
 	}
-	for i, name := range names {
-		var l logs
-		last := i == len(names)-1
-		child, err := x.st.Child(ctx, e.Subtree, name)
-		if err == nil && last && child.Type == tree.File {
-			child, l, err = x.withLogs(&e, child)
-			name = child.Name
-		}
+
+	dir := x.saved.Root
+	at := x.top
+	rel := ""
+	for _, name := range names[:len(names)-1] {
+		e, err := x.st.Child(ctx, dir.Subtree, name)
 		if err != nil {
 			return fmt.Errorf("%q: %w", p, err)
 		}
-		child.Name = x.nameHere(ctx, &e, name)
-		if last || !x.o.Strip {
-			x.owners.apply(&child, &x.log, tree.Join(at.path, name))
+		e.Name = x.nameHere(ctx, dir, name)
+		if !x.o.Strip {
+			x.adapt(at, &e, name)
 		}
-		e, rel = child, tree.Join(rel, name)
-		if e.Name != name && (!x.o.Strip || last && e.Type != tree.Dir) {
-			x.log.Renamed(tree.Join(at.path, name), e.Name)
-		}
-		if e.Type != tree.Dir && !last {
+		if e.Type != tree.Dir {
 			return fmt.Errorf("%q: %w", p, report.ErrNotExist)
 		}
-		switch {
-		case last && x.o.Strip && e.Type == tree.Dir && e.Flags&tree.Missing == 0:
-			if x.made && len(x.o.Paths) == 1 { // To is a copy of this directory
-				x.top.e = &e
-			}
-			return x.children(ctx, at, &e, rel)
-		case last:
-			return x.entry(ctx, at, &e, rel, l)
-		case !x.o.Strip:
-			if at = x.makeDir(at, &e, rel, true); at == nil {
-				return nil // reported
-			}
+
+		dir = &e
+		rel = tree.Join(rel, name)
+		if !x.o.Strip {
+			at = x.makeDir(at, dir, rel, true)
+		}
+		if at == nil {
+			// makeDir has reported the error.
+			return nil
 		}
 	}
-	return nil
+
+	e, logs, err := x.childWithLogs(ctx, dir, names[len(names)-1])
+	if err != nil {
+		return fmt.Errorf("%q: %w", p, err)
+	}
+	name := e.Name
+	e.Name = x.nameHere(ctx, dir, name)
+	rel = tree.Join(rel, name)
+
+	if !x.o.Strip || e.Type != tree.Dir {
+		x.adapt(at, &e, name)
+		return x.entry(ctx, at, &e, rel, logs)
+	}
+	x.owners.apply(&e, &x.log, tree.Join(at.path, name))
+	return x.planStripped(ctx, &e, rel)
+}
+
+// childWithLogs returns an entry of dir. For a file, the results are those of withLogs.
+func (x *restorer) childWithLogs(ctx context.Context, dir *tree.Entry, name string) (tree.Entry, logs, error) {
+	e, err := x.st.Child(ctx, dir.Subtree, name)
+	if err != nil || e.Type != tree.File {
+		return e, nil, err
+	}
+	return x.withLogs(dir, e)
+}
+
+// adapt gives the entry e in d its owners on this machine, and reports if its name is not savedName.
+func (x *restorer) adapt(d *outDir, e *tree.Entry, savedName string) {
+	path := tree.Join(d.path, savedName)
+	x.owners.apply(e, &x.log, path)
+	if e.Name != savedName {
+		x.log.Renamed(path, e.Name)
+	}
+}
+
+// planStripped plans the entries of the directory e directly in the target.
+func (x *restorer) planStripped(ctx context.Context, e *tree.Entry, rel string) error {
+	if e.Flags&tree.Missing != 0 {
+		x.log.Failed(tree.Join(x.top.path, e.Name), report.ErrNeverSaved)
+		return nil
+	}
+
+	// A new target is a copy of this directory.
+	if x.made && len(x.o.Paths) == 1 {
+		x.top.e = e
+	}
+	return x.children(ctx, x.top, e, rel)
 }
 
 // children plans the entries of a directory.
@@ -319,6 +408,7 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 		x.log.Failed(d.path, err)
 		return nil
 	}
+
 	x.st.Prefetch(ctx, store.Subtrees(entries))
 	if x.o.Exact && !x.saved.Single {
 		x.clearOthers(d, entries)
@@ -328,26 +418,30 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 			x.log.Failed(tree.Join(d.path, name), err)
 		}
 	}
-	names, l := x.fit(entries), make(logs)
+
+	names := x.fit(entries)
+	logs := make(logs)
 	for i := range entries {
-		l.add(&entries[i])
+		logs.add(&entries[i])
 	}
+
 	for i := range entries {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		c := &entries[i]
-		childRel, name := tree.Join(rel, c.Name), names[i]
-		dir := c.Type == tree.Dir
-		if x.rules.Match(childRel, dir) || (x.o.Skip != nil && x.o.Skip(childRel, dir)) {
+		child := &entries[i]
+		childRel := tree.Join(rel, child.Name)
+		isDir := child.Type == tree.Dir
+		if x.rules.Match(childRel, isDir) || (x.o.Skip != nil && x.o.Skip(childRel, isDir)) {
 			continue
 		}
-		if name != c.Name {
-			x.log.Renamed(tree.Join(d.path, c.Name), name)
-			c.Name = name
+
+		if names[i] != child.Name {
+			x.log.Renamed(tree.Join(d.path, child.Name), names[i])
+			child.Name = names[i]
 		}
-		x.owners.apply(c, &x.log, tree.Join(d.path, c.Name))
-		if err := x.entry(ctx, d, c, childRel, l); err != nil {
+		x.owners.apply(child, &x.log, tree.Join(d.path, child.Name))
+		if err := x.entry(ctx, d, child, childRel, logs); err != nil {
 			return err
 		}
 	}
@@ -366,7 +460,8 @@ func (x *restorer) fit(entries []tree.Entry) []string {
 // nameHere returns the name that an entry of a directory gets in the target. The name depends on all entries of the
 // directory, even if only this one is restored.
 func (x *restorer) nameHere(ctx context.Context, dir *tree.Entry, name string) string {
-	entries, _ := x.st.Dir(ctx, dir.Subtree) // damage elsewhere in the directory must not stop this restore
+	// Damage elsewhere in the directory must not stop this restore.
+	entries, _ := x.st.Dir(ctx, dir.Subtree)
 	for i, fit := range x.fit(entries) {
 		if entries[i].Name == name {
 			return fit
@@ -381,6 +476,7 @@ func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel stri
 		x.log.Failed(tree.Join(d.path, e.Name), report.ErrNeverSaved)
 		return nil
 	}
+
 	switch e.Type {
 	case tree.Dir:
 		sub := x.makeDir(d, e, rel, x.o.Merge)
@@ -389,7 +485,8 @@ func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel stri
 		}
 		return x.children(ctx, sub, e, rel)
 	case tree.File:
-		if is, err := x.database(d, e, path.Base(rel), l); is {
+		isDatabase, err := x.database(d, e, path.Base(rel), l)
+		if isDatabase {
 			return err
 		}
 		return x.file(ctx, d, e)
@@ -407,8 +504,9 @@ func (x *restorer) file(ctx context.Context, d *outDir, e *tree.Entry) error {
 			x.further(first, d, e)
 			return nil
 		}
-		only := *e // do not keep the whole list of entries in memory
-		e = &only
+
+		// Copy the entry, so that the whole list of entries need not stay in memory.
+		e = new(*e)
 	}
 	return x.planFile(ctx, d, e)
 }
@@ -417,21 +515,23 @@ func (x *restorer) file(ctx context.Context, d *outDir, e *tree.Entry) error {
 func (x *restorer) planFile(ctx context.Context, d *outDir, e *tree.Entry) error {
 	f := &outFile{x: x, dir: d, e: e}
 	x.allBytes.Add(e.Size)
-	c, err := x.decide(d, e)
+	decision, err := x.decide(d, e)
 	if err != nil {
 		x.log.Failed(tree.Join(d.path, e.Name), err)
 		return nil
 	}
-	if !c.write {
-		if c.same {
+
+	if !decision.write {
+		if decision.same {
 			x.noteFirst(f)
 		}
 		x.kept.Add(1)
 		x.doneFiles.Add(1)
 		return nil
 	}
-	f.replaces = c.existing
-	return x.planContent(ctx, f, c.isNew)
+	f.replaces = decision.existing
+	return x.planContent(ctx, f, decision.isNew)
+
 }
 
 // planContent plans the chunks of a file. isNew means that its name is free.
@@ -444,12 +544,15 @@ func (x *restorer) planContent(ctx context.Context, f *outFile, isNew bool) erro
 		f.giveUp(err)
 		return nil
 	}
+
 	x.noteFirst(f)
-	if spans = slices.DeleteFunc(spans, func(s store.Span) bool { return s.Hole }); len(spans) == 0 {
+	spans = slices.DeleteFunc(spans, func(s store.Span) bool { return s.Hole })
+	if len(spans) == 0 {
 		f.left.Store(1)
 		f.write(0, nil)
 		return nil
 	}
+
 	if isNew {
 		x.record.plan(f.dir.below(f.e.Name), creation(f.e))
 		f.recorded = true
@@ -461,6 +564,7 @@ func (x *restorer) planContent(ctx context.Context, f *outFile, isNew bool) erro
 func (x *restorer) want(ctx context.Context, f *outFile, spans []store.Span) error {
 	f.left.Store(int32(len(spans)))
 	x.batch = append(x.batch, f)
+
 	for _, s := range spans {
 		loc, _ := x.st.Lookup(s.ID)
 		p := x.wants[loc.Name]
@@ -468,8 +572,11 @@ func (x *restorer) want(ctx context.Context, f *outFile, spans []store.Span) err
 			p = &packWants{number: loc.Pack}
 			x.wants[loc.Name] = p
 		}
-		p.list = append(p.list, want{store.Want{ID: s.ID, Segment: uint32(loc.Segment), Off: loc.Off, Len: loc.Len}, f, s.Off})
-		if x.waiting++; x.waiting >= x.st.Batch() {
+		chunk := store.Want{ID: s.ID, Segment: uint32(loc.Segment), Off: loc.Off, Len: loc.Len}
+		p.list = append(p.list, want{Want: chunk, f: f, off: s.Off})
+
+		x.waiting++
+		if x.waiting >= x.st.Batch() {
 			if err := x.finishBatch(ctx); err != nil {
 				return err
 			}
@@ -496,7 +603,9 @@ func (p *packWants) split(n int) (parts [][]want) {
 // fetch reads the packs that are needed, several at a time. If they are few, it reads parts of them at the same time.
 func (x *restorer) fetch(ctx context.Context) error {
 	x.record.write()
-	packs := slices.SortedFunc(maps.Keys(x.wants), func(a, b pack.Name) int { return cmp.Compare(x.wants[a].number, x.wants[b].number) })
+
+	byNumber := func(a, b pack.Name) int { return cmp.Compare(x.wants[a].number, x.wants[b].number) }
+	packs := slices.SortedFunc(maps.Keys(x.wants), byNumber)
 	workers := max(3, x.st.Workers())
 
 	// A reader keeps the buffers of its largest segment, so only small reads can have many readers.
@@ -510,7 +619,8 @@ func (x *restorer) fetch(ctx context.Context) error {
 			return errors.Join(err, g.Wait())
 		}
 
-		for _, part := range x.wants[n].split((workers + len(packs) - 1) / len(packs)) {
+		partsPerPack := (workers + len(packs) - 1) / len(packs)
+		for _, part := range x.wants[n].split(partsPerPack) {
 			readers := large
 			if isSmall(info, part) {
 				readers = small
@@ -552,8 +662,10 @@ func (x *restorer) fetchPack(ctx context.Context, r *store.SegmentReader, info t
 	for i := range part {
 		wants[i] = part[i].Want
 	}
+
 	return r.ReadPack(ctx, x.st, info, wants, func(i int, data []byte, err error) error {
-		if x.received.Add(int64(len(data))); err == nil {
+		x.received.Add(int64(len(data)))
+		if err == nil {
 			part[i].f.write(part[i].off, data)
 		} else if ctx.Err() == nil {
 			part[i].f.giveUp(err)
@@ -564,20 +676,29 @@ func (x *restorer) fetchPack(ctx context.Context, r *store.SegmentReader, info t
 
 // finishDirs sets the attributes of directories, the deepest first.
 func (x *restorer) finishDirs() {
-	for i := len(x.all) - 1; i >= 0; i-- {
-		d := x.all[i]
+	for _, d := range slices.Backward(x.all) {
 		if d.e == nil {
 			x.relock(d)
 			continue
 		}
 		x.describe(d)
 	}
+
 	if x.made && x.top.e == nil {
 		_ = x.top.Chmod(0o700)
 	}
 }
 
 func (x *restorer) progress() report.Progress {
-	return report.Progress{Phase: "restore", Started: x.started, Files: x.doneFiles.Load(), Bytes: x.doneBytes.Load(),
-		AllFiles: x.allFiles.Load(), AllBytes: x.allBytes.Load(), Counted: x.planned.Load(), Uploaded: x.received.Load(), Failed: x.log.Failures()}
+	return report.Progress{
+		Phase:    "restore",
+		Started:  x.started,
+		Files:    x.doneFiles.Load(),
+		Bytes:    x.doneBytes.Load(),
+		AllFiles: x.allFiles.Load(),
+		AllBytes: x.allBytes.Load(),
+		Counted:  x.planned.Load(),
+		Uploaded: x.received.Load(),
+		Failed:   x.log.Failures(),
+	}
 }

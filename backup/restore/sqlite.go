@@ -46,20 +46,26 @@ func (l logs) add(e *tree.Entry) {
 
 // withLogs returns a file in dir, and its logs. If the file is a log itself, withLogs returns its database instead.
 func (x *restorer) withLogs(dir *tree.Entry, e tree.Entry) (tree.Entry, logs, error) {
-	if name, ok := osfs.DatabaseOf(e.Name); ok {
-		if db, err := x.st.Child(x.ctx, dir.Subtree, name); err == nil && db.Type == tree.File {
-			if db, l, err := x.withLogs(dir, db); err != nil || x.savedDatabase(&db, db.Name, l) {
+	if name, isLog := osfs.DatabaseOf(e.Name); isLog {
+		owner, err := x.st.Child(x.ctx, dir.Subtree, name)
+		if err == nil && owner.Type == tree.File {
+			db, l, err := x.withLogs(dir, owner)
+			if err != nil || x.savedDatabase(&db, db.Name, l) {
 				return db, l, err
 			}
 		}
 	}
+
 	l := make(logs)
 	for _, suffix := range osfs.Logs {
-		if log, err := x.st.Child(x.ctx, dir.Subtree, e.Name+suffix); err == nil {
-			l.add(&log)
-		} else if !errors.Is(err, report.ErrNotExist) {
+		log, err := x.st.Child(x.ctx, dir.Subtree, e.Name+suffix)
+		if errors.Is(err, report.ErrNotExist) {
+			continue
+		}
+		if err != nil {
 			return e, l, err
 		}
+		l.add(&log)
 	}
 	return e, l, nil
 }
@@ -70,6 +76,7 @@ func (x *restorer) savedDatabase(e *tree.Entry, name string, l logs) bool {
 	if !slices.ContainsFunc(osfs.Logs, func(suffix string) bool { return l[name+suffix].Type != 0 }) {
 		return false
 	}
+
 	is, err := osfs.IsDatabase(name, func(file string) ([]byte, error) {
 		f := l[file]
 		if file == name {
@@ -107,18 +114,24 @@ func (d *outDir) hasDatabase(name string) bool {
 // of the file in the snapshot.
 func (x *restorer) database(d *outDir, e *tree.Entry, name string, l logs) (is bool, err error) {
 	db, isLog := osfs.DatabaseOf(e.Name)
-	if x.databases[tree.Join(d.path, e.Name)] || isLog && x.databases[tree.Join(d.path, db)] {
+	if x.databases[tree.Join(d.path, e.Name)] || (isLog && x.databases[tree.Join(d.path, db)]) {
 		return true, nil
 	}
-	if !(e.Size%512 == 0 && d.hasDatabase(e.Name) || x.savedDatabase(e, name, l)) { // a database consists of whole pages
+
+	wholePages := e.Size%512 == 0
+	replacesDatabase := wholePages && d.hasDatabase(e.Name)
+	if !replacesDatabase && !x.savedDatabase(e, name, l) {
 		return false, nil
 	}
+
 	x.databases[tree.Join(d.path, e.Name)] = true
 	return true, x.planDatabase(d, e, name, l)
 }
 
+// planDatabase plans all files of a database, unless all of them exist with the right content.
 func (x *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) error {
-	db, same := &database{dir: d, name: e.Name}, true
+	db := &database{dir: d, name: e.Name}
+	same := true
 	for _, suffix := range osfs.Logs {
 		if log, ok := l[name+suffix]; ok {
 			log.Name = e.Name + suffix
@@ -128,24 +141,31 @@ func (x *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) e
 			same = false
 		}
 	}
+
 	file := &outFile{x: x, dir: d, e: e, waits: true}
 	db.files = append(db.files, file)
 	x.allFiles.Add(1)
 	x.noteFirst(file)
+
 	for _, f := range db.files {
 		x.allBytes.Add(f.e.Size)
-		if same && (f.e.Size > 0 || f == file || d.regular(f.e.Name).Size > 0) { // an empty log is as good as none
-			c, err := x.decide(d, f.e)
-			same = err == nil && !c.write
+
+		// An empty log is as good as none.
+		if same && (f.e.Size > 0 || f == file || d.regular(f.e.Name).Size > 0) {
+			decision, err := x.decide(d, f.e)
+			same = err == nil && !decision.write
 		}
 	}
+
 	if same {
 		x.kept.Add(1)
 		x.doneFiles.Add(1)
 		return nil
 	}
+
+	// The files must not count as complete before they are planned.
 	for _, f := range db.files {
-		f.left.Store(1) // not complete, although it is not planned yet
+		f.left.Store(1)
 	}
 	db.replaces = db.existing()
 	x.waitingDatabases = append(x.waitingDatabases, db)
@@ -160,36 +180,50 @@ func (x *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) e
 // placeDatabases gives the databases their names if all their files are complete. With last, it gives up the others.
 func (x *restorer) placeDatabases(last bool) {
 	x.waitingDatabases = slices.DeleteFunc(x.waitingDatabases, func(db *database) bool {
-		busy := slices.ContainsFunc(db.files, func(f *outFile) bool { return f.left.Load() > 0 && !f.failed.Load() })
-		if busy && !last {
+		if !last && slices.ContainsFunc(db.files, (*outFile).inProgress) {
 			return false
 		}
-		file := db.files[len(db.files)-1]
-		err := errors.New("a file of this database could not be restored")
-		if !busy && !slices.ContainsFunc(db.files, func(f *outFile) bool { return f.failed.Load() }) {
-			err = x.placeDatabase(db)
-		}
-		if err == nil {
-			x.doneFiles.Add(1)
-			return true
-		}
-		file.giveUp(err)
-		for _, f := range db.files {
-			_ = db.dir.Remove(tempName(f.e.Name)) // the next restore tries again
-		}
+		x.finishDatabase(db)
 		return true
 	})
+}
+
+// finishDatabase gives the files of a database their names. If one of them is incomplete, it removes all of them.
+func (x *restorer) finishDatabase(db *database) {
+	incomplete := func(f *outFile) bool { return f.left.Load() > 0 || f.failed.Load() }
+	if slices.ContainsFunc(db.files, incomplete) {
+		db.giveUp(errors.New("a file of this database could not be restored"))
+		return
+	}
+	if err := x.placeDatabase(db); err != nil {
+		db.giveUp(err)
+		return
+	}
+	x.doneFiles.Add(1)
+}
+
+// giveUp reports a database that cannot be restored, and removes its temporary files.
+func (db *database) giveUp(err error) {
+	db.files[len(db.files)-1].giveUp(err)
+
+	// If this fails, the next restore tries again.
+	for _, f := range db.files {
+		_ = db.dir.Remove(tempName(f.e.Name))
+	}
 }
 
 // placeDatabase moves the old database away first, and the new one into place last. So a restore or an Undo that is
 // killed leaves no database instead of a wrong one.
 func (x *restorer) placeDatabase(db *database) error {
-	d, files := db.dir, make(map[string]step)
+	d := db.dir
 	discard := x.o.Discard && maps.Equal(db.existing(), db.replaces)
 	existed := d.regular(db.name).Type != 0
+
+	files := make(map[string]step)
 	for _, suffix := range append([]string{""}, osfs.Logs...) {
 		var s step
-		if i := slices.IndexFunc(db.files, func(f *outFile) bool { return f.e.Name == db.name+suffix }); i >= 0 {
+		i := slices.IndexFunc(db.files, func(f *outFile) bool { return f.e.Name == db.name+suffix })
+		if i >= 0 {
 			s = creation(db.files[i].e)
 		}
 		if !discard {
@@ -197,12 +231,16 @@ func (x *restorer) placeDatabase(db *database) error {
 		}
 		files[suffix] = s
 	}
+
 	x.record.add(d.below(db.name), step{Database: files})
+
 	for _, suffix := range slices.Sorted(maps.Keys(files)) {
-		if err := x.remove(d, db.name+suffix, suffix != "", discard); unlessGone(err) != nil {
+		err := x.remove(d, db.name+suffix, suffix != "", discard)
+		if unlessGone(err) != nil {
 			return err
 		}
 	}
+
 	for _, f := range db.files {
 		made := creation(f.e)
 		made.Discarded = discard && existed
@@ -225,6 +263,7 @@ func (x *restorer) remove(d *outDir, name string, isLog, discard bool) error {
 	case !isLog:
 		return x.putAside(d, &old)
 	}
+
 	kept, err := x.prepare(d, &old, step{Log: true})
 	if err != nil {
 		return err
@@ -236,23 +275,29 @@ func (x *restorer) remove(d *outDir, name string, isLog, discard bool) error {
 // files stay. Files that are back already need no steps.
 func wholeDatabases(steps []step, log *report.Log) []step {
 	skip := make(map[string]bool)
-	place := func(s step) string { return tree.Join(string(s.To), string(s.Path)) }
 	for _, s := range steps {
 		var changed error
 		for suffix, file := range s.Database {
-			now, err := osfs.Stat(place(s) + suffix)
-			if err == nil && now.Inode == file.Old && file.Old != 0 {
-				skip[place(s)+suffix] = true
-			} else if !errors.Is(err, fs.ErrNotExist) && !file.left(&now) && (suffix != osfs.Shm || file.Old != 0) {
+			path := s.fullPath() + suffix
+			now, err := osfs.Stat(path)
+
+			isBack := err == nil && file.Old != 0 && now.Inode == file.Old
+			gone := errors.Is(err, fs.ErrNotExist)
+			onlyLocks := suffix == osfs.Shm && file.Old == 0
+			switch {
+			case isBack:
+				skip[path] = true
+			case !gone && !onlyLocks && !file.left(&now):
 				changed = cmp.Or(err, errChangedSince)
 			}
 		}
+
 		if changed != nil {
-			log.Failed(place(s), changed)
+			log.Failed(s.fullPath(), changed)
 			for suffix := range s.Database {
-				skip[place(s)+suffix] = true
+				skip[s.fullPath()+suffix] = true
 			}
 		}
 	}
-	return slices.DeleteFunc(steps, func(s step) bool { return s.Database != nil || skip[place(s)] })
+	return slices.DeleteFunc(steps, func(s step) bool { return s.Database != nil || skip[s.fullPath()] })
 }

@@ -57,6 +57,9 @@ type step struct {
 	Database map[string]step `json:",omitempty"`
 }
 
+// fullPath returns the path of the file that the step changes.
+func (s *step) fullPath() string { return tree.Join(string(s.To), string(s.Path)) }
+
 func newRecord(o *Options) *record {
 	if o.Record == "" {
 		return nil
@@ -64,18 +67,24 @@ func newRecord(o *Options) *record {
 	return &record{o: o}
 }
 
+// begin opens the file, and continues or replaces it. The caller holds r.mu.
 func (r *record) begin() error {
+	if f, err := osfs.AppendFile(r.o.Record); err == nil {
+		if continues(f, r.o.Command) {
+			// The last line may be incomplete.
+			r.f = f
+			_, err = f.Write([]byte("\n"))
+			return err
+		}
+
+		// Nothing was written.
+		_ = f.Close()
+	}
+
+	// The old file is not reused, because another restore may write to it, or another user may own it.
+	_ = osfs.RemoveFile(r.o.Record)
 	f, err := osfs.AppendFile(r.o.Record)
-	if err == nil && continues(f, r.o.Command) {
-		r.f = f
-		_, err = f.Write([]byte("\n")) // the last line may be incomplete
-		return err
-	}
-	if err == nil {
-		_ = f.Close() // nothing was written
-	}
-	_ = osfs.RemoveFile(r.o.Record) // not reused: another restore may write to it, or another user owns it
-	if f, err = osfs.AppendFile(r.o.Record); err != nil {
+	if err != nil {
 		return err
 	}
 	r.f = f
@@ -84,16 +93,20 @@ func (r *record) begin() error {
 
 // continues reports whether f is the record of this command, and the command has not ended.
 func continues(f io.ReadSeeker, command string) bool {
-	var h recordHeader
-	end := make([]byte, len(recordEnd))
+	var header recordHeader
 	line, err := bufio.NewReader(f).ReadBytes('\n')
-	if err != nil || json.Unmarshal(line, &h) != nil || h.Command != command || command == "" {
+	if err != nil || json.Unmarshal(line, &header) != nil {
 		return false
 	}
-	_, err = f.Seek(-int64(len(end)), io.SeekEnd)
-	if err == nil {
-		_, err = io.ReadFull(f, end)
+	if command == "" || header.Command != command {
+		return false
 	}
+
+	end := make([]byte, len(recordEnd))
+	if _, err := f.Seek(-int64(len(end)), io.SeekEnd); err != nil {
+		return false
+	}
+	_, err = io.ReadFull(f, end)
 	return err == nil && string(end) != recordEnd
 }
 
@@ -102,12 +115,16 @@ func (r *record) plan(path string, s step) {
 	if r == nil {
 		return
 	}
-	s.To, s.Path = []byte(r.o.To), []byte(path)
-	b, err := json.Marshal(s)
+
+	s.To = []byte(r.o.To)
+	s.Path = []byte(path)
+	line, err := json.Marshal(s)
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.err = cmp.Or(r.err, err)
-	r.planned = append(append(r.planned, b...), '\n')
+	r.planned = append(r.planned, line...)
+	r.planned = append(r.planned, '\n')
 }
 
 // write writes the planned steps in one call, because other restores of the same command may append to the file, too.
@@ -117,6 +134,7 @@ func (r *record) write() {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
 	if r.f == nil && r.err == nil && len(r.planned) > 0 {
 		r.err = r.begin()
 	}
@@ -126,6 +144,7 @@ func (r *record) write() {
 	r.planned = r.planned[:0]
 }
 
+// add writes a step at once.
 func (r *record) add(path string, s step) {
 	r.plan(path, s)
 	r.write()
@@ -146,11 +165,15 @@ func (r *record) close(done bool) error {
 	if r == nil {
 		return nil
 	}
-	if r.f == nil && r.err == nil { // nothing has changed, but earlier restores of the command may have written steps
+
+	// Even if nothing has changed, earlier restores of the command may have written steps.
+	if r.f == nil && r.err == nil {
 		if f, err := osfs.AppendFile(r.o.Record); err == nil {
-			r.f, done = f, done && continues(f, r.o.Command)
+			r.f = f
+			done = done && continues(f, r.o.Command)
 		}
 	}
+
 	err := r.err
 	if r.f != nil {
 		if err == nil && done && !r.o.More {
@@ -158,8 +181,10 @@ func (r *record) close(done bool) error {
 		}
 		err = errors.Join(err, r.f.Close())
 	}
+
+	// An incomplete record would undo only a part.
 	if err != nil {
-		_ = osfs.RemoveFile(r.o.Record) // an incomplete record would undo only a part
+		_ = osfs.RemoveFile(r.o.Record)
 	}
 	return err
 }
@@ -173,20 +198,15 @@ var ErrNoUndo = errors.New("there is no restore to undo")
 //
 // Undo can run again after an interruption or a failure. It looks at the files to find out which steps remain.
 func Undo(file string) (report.Report, error) {
-	b, err := osfs.ReadFile(file)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return report.Report{}, fmt.Errorf("reading the record of the restore: %w", err)
+	steps, err := readSteps(file)
+	if err != nil {
+		return report.Report{}, err
 	}
-	var steps []step
-	for line := range bytes.Lines(b) {
-		var s step
-		if json.Unmarshal(line, &s) == nil && len(s.To) > 0 { // a killed restore may leave a part of a line
-			steps = append(steps, s)
-		}
-	}
+
 	if len(steps) == 0 {
 		return report.Report{}, ErrNoUndo
 	}
+
 	var log report.Log
 	targets := make(map[string]*undoer)
 	for _, s := range slices.Backward(wholeDatabases(steps, &log)) {
@@ -195,13 +215,15 @@ func Undo(file string) (report.Report, error) {
 			u = newUndoer(string(s.To), &log)
 			targets[u.to] = u
 		}
-		if u.dirs == nil { // reported
+		if u.dirs == nil {
+			// newUndoer has reported the error.
 			continue
 		}
 		if err := u.undo(&s); err != nil {
-			log.Failed(tree.Join(u.to, string(s.Path)), err)
+			log.Failed(s.fullPath(), err)
 		}
 	}
+
 	for _, to := range slices.Backward(slices.Sorted(maps.Keys(targets))) {
 		targets[to].finish()
 	}
@@ -209,6 +231,24 @@ func Undo(file string) (report.Report, error) {
 		err = osfs.RemoveFile(file)
 	}
 	return log.Report(report.Statistics{}), err
+}
+
+// readSteps returns the steps in a record. If the file does not exist, there are none.
+func readSteps(file string) ([]step, error) {
+	text, err := osfs.ReadFile(file)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("reading the record of the restore: %w", err)
+	}
+
+	// A killed restore may leave a part of a line.
+	var steps []step
+	for line := range bytes.Lines(text) {
+		var s step
+		if json.Unmarshal(line, &s) == nil && len(s.To) > 0 {
+			steps = append(steps, s)
+		}
+	}
+	return steps, nil
 }
 
 // undoer undoes steps below one target.
@@ -246,6 +286,7 @@ func (u *undoer) dir(p string) (*undoDir, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	sub, err := up.Dir.Dir(path.Base(p))
 	if err != nil {
 		return nil, err
@@ -257,47 +298,66 @@ func (u *undoer) dir(p string) (*undoDir, error) {
 
 var errChangedSince = errors.New("it has changed since the restore, and stays")
 
+// undo takes back one step.
 func (u *undoer) undo(s *step) error {
-	p := path.Clean(string(s.Path)) // "." is the target
-	if s.Type == tree.Dir && len(s.Was) > 0 {
+	p := path.Clean(string(s.Path))
+	switch {
+	case s.Type == tree.Dir && len(s.Was) > 0:
+		// finish sets the attributes, because each change in a directory changes its time.
 		d, err := u.dir(p)
-		if err == nil {
-			d.was = s.Was // for finish, because each change in a directory changes its time
+		if err != nil {
+			return unlessGone(err)
 		}
-		return unlessGone(err)
-	}
-	if p == "." {
+		d.was = s.Was
+		return nil
+	case p == ".":
+		// The restore has created the target itself.
 		u.made = s.Size
 		return nil
 	}
-	d, err := u.dir(path.Dir(p))
-	if err != nil && len(s.Kept) == 0 {
-		return unlessGone(err)
-	}
-	name := path.Base(p)
+
 	var now tree.Entry
-	if err == nil {
-		_ = d.Move(asideName(name), d.Dir, name) // exists if an earlier Undo was killed
-		err = d.Stat(name, &now)
-	}
+	d, err := u.stat(p, &now)
 	switch {
 	case len(s.Kept) > 0:
 		return u.moveBack(d, p, s, &now, err)
 	case err != nil:
 		return unlessGone(err)
 	case len(s.Was) > 0:
-		return reset(d.Dir, name, s, &now)
+		return reset(d.Dir, path.Base(p), s, &now)
+	}
+	return u.undoCreation(d, p, s, &now)
+}
+
+// stat describes the file at p, and returns its directory. The directory is nil if it cannot be opened.
+func (u *undoer) stat(p string, now *tree.Entry) (*undoDir, error) {
+	d, err := u.dir(path.Dir(p))
+	if err != nil {
+		return nil, err
+	}
+
+	// If an earlier Undo was killed, the file may still have its asideName.
+	name := path.Base(p)
+	_ = d.Move(asideName(name), d.Dir, name)
+	return d, d.Stat(name, now)
+}
+
+// undoCreation removes the file at p, which the step s has created. d is its directory, and now describes it.
+func (u *undoer) undoCreation(d *undoDir, p string, s *step, now *tree.Entry) error {
+	switch {
 	case s.Discarded && !u.back[p]:
 		return errors.New("it stays, because the restore did not keep the earlier file")
-	case !s.left(&now) && u.back[p]: // the name was free when the restore planned the file, but not later
+	case !s.left(now) && u.back[p]:
+		// The name was free when the restore planned the file, but not later.
 		return nil
-	case !s.left(&now):
+	case !s.left(now):
 		return errChangedSince
 	case s.Type == tree.Dir:
-		_ = u.removeDir(p) // fails if it contains new files
+		// This fails if it contains new files.
+		_ = u.removeDir(p)
 		return nil
 	}
-	return s.remove(d.Dir, name)
+	return s.remove(d.Dir, path.Base(p))
 }
 
 // asideName returns the name under which Undo examines a file before it deletes it. Unlike a file with a tempName, this
@@ -336,19 +396,20 @@ func (s *step) left(now *tree.Entry) bool {
 	return same && s.Type != 0
 }
 
+// leftAt reports whether the file with a name in d is as the restore left it.
 func (s *step) leftAt(d *osfs.Dir, name string) bool {
 	beforeMove()
 	var e tree.Entry
 	return d.Stat(name, &e) == nil && s.left(&e)
 }
 
-// moveBack moves a file from Replaced back to p. d is the directory of p, or nil if it cannot be opened. now and err
-// are the result of Stat for p.
-func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, err error) error {
-	gone := errors.Is(err, fs.ErrNotExist)
-	if err != nil && !gone {
-		return err
+// moveBack moves a file from Replaced back to p. d, now and statErr are the results of [undoer.stat] for p.
+func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statErr error) error {
+	gone := errors.Is(statErr, fs.ErrNotExist)
+	if statErr != nil && !gone {
+		return statErr
 	}
+
 	kept := string(s.Kept)
 	name := path.Base(kept)
 	var old tree.Entry
@@ -356,15 +417,21 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, err er
 	if err == nil {
 		err = from.Stat(name, &old)
 	}
+
+	// After a restore or an Undo was killed, Replaced may contain the restored file, or a second name of the file at p.
+	isLeftover := (s.left(&old) && old.Inode == s.New) || (!gone && sameFile(now, &old))
+	isRestored := !gone && s.left(now) && now.Inode != s.Old
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && !gone && s.left(now) && now.Inode != s.Old:
+	case errors.Is(err, fs.ErrNotExist) && isRestored:
 		return fmt.Errorf("it stays, because the file from before the restore is no longer in %s", Replaced)
-	case err != nil: // it is back already, or was never moved
+	case err != nil:
+		// It is back already, or was never moved.
 		return unlessGone(err)
 	case d == nil:
 		return fmt.Errorf("its folder is gone; the file from before the restore is %s", tree.Join(u.to, kept))
-	case s.left(&old) && old.Inode == s.New, !gone && sameFile(now, &old): // the restore or an earlier Undo was killed
+	case isLeftover:
 		return from.Remove(name)
+
 	case gone:
 		err = move((*osfs.Dir).Move, from.Dir, name, d.Dir, name)
 	case s.left(now):
@@ -372,12 +439,14 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, err er
 	default:
 		err = errChangedSince
 	}
+
 	if errors.Is(err, fs.ErrExist) {
 		err = errChangedSince
 	}
 	if err != nil {
 		return fmt.Errorf("%w; the file from before the restore is %s", err, tree.Join(u.to, kept))
 	}
+
 	u.back[p] = true
 	if !s.Log {
 		u.log.Replaced(tree.Join(u.to, kept), tree.Join(u.to, p))
@@ -396,20 +465,28 @@ func (s *step) exchange(kept, d *osfs.Dir, name string) error {
 	if s.leftAt(kept, name) {
 		return kept.Remove(name)
 	}
-	return cmp.Or(move((*osfs.Dir).Exchange, d, name, kept, name), errChangedSince)
+
+	// A program has just saved the restored file, so the two files change places again.
+	if err := move((*osfs.Dir).Exchange, d, name, kept, name); err != nil {
+		return err
+	}
+	return errChangedSince
 }
 
 // removeDir removes a directory, which may contain incomplete files of a restore that was killed.
 func (u *undoer) removeDir(p string) error {
 	d, err := u.dir(p)
-	if err == nil {
-		err = errors.Join(d.removeTemps(), u.dirs[path.Dir(p)].Remove(path.Base(p)))
+	if err != nil {
+		return err
 	}
-	if err == nil {
-		d.Close()
-		delete(u.dirs, p)
+	parent := u.dirs[path.Dir(p)]
+	if err := errors.Join(d.removeTemps(), parent.Remove(path.Base(p))); err != nil {
+		return err
 	}
-	return err
+
+	d.Close()
+	delete(u.dirs, p)
+	return nil
 }
 
 func (d *undoDir) removeTemps() error {
@@ -441,12 +518,15 @@ func (u *undoer) finish() {
 	if u.dirs == nil {
 		return
 	}
-	for _, p := range slices.Backward(slices.Sorted(maps.Keys(u.dirs))) { // subdirectories first
+
+	// In this order, subdirectories come first.
+	for _, p := range slices.Backward(slices.Sorted(maps.Keys(u.dirs))) {
 		if err := u.dirs[p].finish(); err != nil {
 			u.log.Failed(tree.Join(u.to, p), err)
 		}
 	}
 	u.dirs["."].Close()
+
 	for p := u.to; u.made > 0; u.made-- {
 		up, err := osfs.Open(path.Dir(p))
 		if err != nil {
@@ -454,13 +534,15 @@ func (u *undoer) finish() {
 		}
 		var e tree.Entry
 		if up.Stat(path.Base(p), &e) == nil && e.Type == tree.Dir {
-			_ = up.Remove(path.Base(p)) // fails if it contains new files
+			// This fails if it contains new files.
+			_ = up.Remove(path.Base(p))
 		}
 		up.Close()
 		p = path.Dir(p)
 	}
 }
 
+// finish removes incomplete files from a directory, and gives it its attributes back.
 func (d *undoDir) finish() error {
 	err := d.removeTemps()
 	if d.was == nil {
@@ -469,14 +551,20 @@ func (d *undoDir) finish() error {
 		}
 		return err
 	}
+
 	was, _, err := tree.Decode(d.was)
 	if err != nil {
 		return err
 	}
 	err = d.Apply("", &was[0])
+	if err == nil {
+		return nil
+	}
+
+	// Only its owner may set its time, so the mode and the owners are enough.
 	var now tree.Entry
-	if err != nil && d.Stat("", &now) == nil && now.Mode == was[0].Mode && now.UID == was[0].UID && now.GID == was[0].GID {
-		return nil // only its owner may set its time
+	if d.Stat("", &now) == nil && now.Mode == was[0].Mode && now.UID == was[0].UID && now.GID == was[0].GID {
+		return nil
 	}
 	return err
 }
