@@ -10,6 +10,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strconv"
@@ -24,6 +25,14 @@ import (
 const (
 	Heirs        = 3 // people with a sheet; any two sheets open the backup key
 	SheetNumbers = 9 // numbers on a sheet
+)
+
+const (
+	// checksumBits is the size of the checksum in the value of number 1.
+	checksumBits = 14
+
+	// A printed number is its value times checkPrime, plus its position on the sheet.
+	checkPrime = 13
 )
 
 // A Kit is the public part of the heirs' sheets. FORMAT.md specifies it.
@@ -45,10 +54,12 @@ func NewKit(key seal.Key) *Kit {
 
 // NewKitWithID is like [NewKit], but the same id gives the same sheets. It is for tests.
 func NewKitWithID(key seal.Key, id []byte) *Kit {
-	k, raw := &Kit{ID: id}, key.Bytes()
-	for _, p := range [][2]int{{1, 2}, {1, 3}, {2, 3}} {
-		i, c := k.pair(k.Sheet(key, p[0]), k.Sheet(key, p[1]))
-		k.Keys[i] = c.Seal(nil, make([]byte, c.NonceSize()), raw[:], nil)
+	k := &Kit{ID: id}
+	raw := key.Bytes()
+	for _, people := range [][2]int{{1, 2}, {1, 3}, {2, 3}} {
+		// The nonce can be zero, because the key of a pair encrypts only this one message.
+		i, gcm := k.pair(k.Sheet(key, people[0]), k.Sheet(key, people[1]))
+		k.Keys[i] = gcm.Seal(nil, make([]byte, gcm.NonceSize()), raw[:], nil)
 	}
 	return k
 }
@@ -64,9 +75,10 @@ func (k *Kit) Sheet(key seal.Key, person int) (s HeirSheet) {
 	return s
 }
 
-// first returns the value of number 1.
+// first returns the value of number 1: the person in two bits, and then the checksum of the secret.
 func (k *Kit) first(person int, secret []byte) uint16 {
-	return uint16(person)<<14 | binary.BigEndian.Uint16(k.derive(secret, 2, "check v1 %d", person))>>2
+	sum := binary.BigEndian.Uint16(k.derive(secret, 2, "check v1 %d", person))
+	return uint16(person)<<checksumBits | sum>>(16-checksumBits)
 }
 
 // pair returns the index in k.Keys and the cipher for the sheets of two different people.
@@ -74,9 +86,12 @@ func (k *Kit) pair(a, b HeirSheet) (int, cipher.AEAD) {
 	if a.Person() > b.Person() {
 		a, b = b, a
 	}
+
 	key := k.derive(append(a.secret(), b.secret()...), 32, "pair v1 %d %d", a.Person(), b.Person())
 	block, _ := aes.NewCipher(key) // fails only for a key of another size
 	gcm, _ := cipher.NewGCM(block) // never fails for AES
+
+	// The pairs 1+2, 1+3 and 2+3 have the indexes 0, 1 and 2.
 	return a.Person() + b.Person() - 3, gcm
 }
 
@@ -89,7 +104,7 @@ func (k *Kit) derive(secret []byte, n int, info string, args ...any) []byte {
 }
 
 // Person returns 1, 2 or 3.
-func (s HeirSheet) Person() int { return int(s[0] >> 14) }
+func (s HeirSheet) Person() int { return int(s[0] >> checksumBits) }
 
 func (s HeirSheet) secret() (b []byte) {
 	for _, v := range s[1:] {
@@ -100,7 +115,7 @@ func (s HeirSheet) secret() (b []byte) {
 
 // Number returns number n, from 1, as it is printed.
 func (s HeirSheet) Number(n int) string {
-	v := int(s[n-1])*13 + n
+	v := int(s[n-1])*checkPrime + n
 	return fmt.Sprintf("%03d %03d", v/1000, v%1000)
 }
 
@@ -113,11 +128,15 @@ func (s *HeirSheet) Set(n int, text string) error {
 	if !sixDigits.MatchString(text) {
 		return fmt.Errorf("number %d needs six digits", n)
 	}
-	v, _ := strconv.Atoi(text) // never fails for six digits
-	if v%13 != n || v/13 > 0xffff || n == 1 && v/13 < 1<<14 {
+
+	number, _ := strconv.Atoi(text) // never fails for six digits
+	value, position := number/checkPrime, number%checkPrime
+	namesNobody := n == 1 && value>>checksumBits == 0
+	if position != n || value > math.MaxUint16 || namesNobody {
 		return fmt.Errorf("number %d has a typing mistake", n)
 	}
-	s[n-1] = uint16(v / 13)
+
+	s[n-1] = uint16(value)
 	return nil
 }
 
@@ -134,7 +153,8 @@ func (p Profile) Heirs() Method {
 
 // Ways returns the methods that open the key.
 func (p Profile) Ways() []Method {
-	return slices.DeleteFunc(slices.Clone(p.Methods), func(m Method) bool { return m.Kind == MethodHeirs && m.Kit == nil })
+	removedSheets := func(m Method) bool { return m.Kind == MethodHeirs && m.Kit == nil }
+	return slices.DeleteFunc(slices.Clone(p.Methods), removedSheets)
 }
 
 // SheetDate returns the date on sheets that were made at t. It is the same in all time zones.
@@ -155,12 +175,19 @@ func (kits Kits) Dates() string {
 // ErrSameSheet means that both sheets are of the same person.
 var ErrSameSheet = errhint.With(errors.New("this is the same sheet twice"), "You need the sheet of another person.")
 
+var errNoPair = errhint.With(errors.New("these two sheets do not belong together"),
+	"Both must have the same title and date. If they do, compare all numbers again.")
+
 // Check returns an error with a hint if s belongs to none of the kits.
 func (kits Kits) Check(s HeirSheet) error {
-	if slices.ContainsFunc(kits, func(m Method) bool { return s[0] == m.Kit.first(s.Person(), s.secret()) }) {
-		return nil
+	for _, m := range kits {
+		if s[0] == m.Kit.first(s.Person(), s.secret()) {
+			return nil
+		}
 	}
-	return errhint.With(errors.New("these numbers do not fit"), fmt.Sprintf("Is this a sheet of %s? Then compare all nine numbers again.", kits.Dates()))
+
+	hint := fmt.Sprintf("Is this a sheet of %s? Then compare all nine numbers again.", kits.Dates())
+	return errhint.With(errors.New("these numbers do not fit"), hint)
 }
 
 // Open returns the backup key for two sheets that have passed [Kits.Check]. Errors have a hint.
@@ -168,23 +195,30 @@ func (kits Kits) Open(a, b HeirSheet) (seal.Key, error) {
 	if a == b {
 		return seal.Key{}, ErrSameSheet
 	}
+	if a.Person() == b.Person() {
+		return seal.Key{}, errNoPair
+	}
+
 	for _, m := range kits {
-		if a.Person() == b.Person() {
-			break
-		}
-		i, c := m.Kit.pair(a, b)
-		if raw, err := c.Open(nil, make([]byte, c.NonceSize()), m.Kit.Keys[i], nil); err == nil {
+		i, gcm := m.Kit.pair(a, b)
+		if raw, err := gcm.Open(nil, make([]byte, gcm.NonceSize()), m.Kit.Keys[i], nil); err == nil {
 			return seal.KeyFromBytes(raw)
 		}
 	}
-	return seal.Key{}, errhint.With(errors.New("these two sheets do not belong together"), "Both must have the same title and date. If they do, compare all numbers again.")
+	return seal.Key{}, errNoPair
 }
 
 // removeKit makes the repository of keys at the target b refuse its sheets.
 func removeKit(ctx context.Context, b upstream.Backend, keys *seal.Keys) error {
 	copies, err := profiles(ctx, b, keys.RepositoryID())
-	if err == nil && slices.ContainsFunc(copies, func(p Profile) bool { return p.Heirs().Kit != nil }) {
-		_, err = SyncProfile(ctx, b, keys, new(Profile).mergeSigned(keys, copies).With(Method{Kind: MethodHeirs}))
+	if err != nil {
+		return err
 	}
+	if !slices.ContainsFunc(copies, func(p Profile) bool { return p.Heirs().Kit != nil }) {
+		return nil
+	}
+
+	withoutKit := new(Profile).mergeSigned(keys, copies).With(Method{Kind: MethodHeirs})
+	_, err = SyncProfile(ctx, b, keys, withoutKit)
 	return err
 }

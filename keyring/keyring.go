@@ -31,8 +31,8 @@ import (
 // keyFile is in the state folder, and contains a [State]. So each change of the keys is one atomic write.
 const keyFile = "backup.key"
 
-// nextTime is how long an unused key is offered again. An older one may have been seen meanwhile.
-const nextTime = 24 * time.Hour
+// nextLifetime is how long an unused key is offered again. An older one may have been seen meanwhile.
+const nextLifetime = 24 * time.Hour
 
 // State is what a machine knows about keys. The caller must not change the lists.
 type State struct {
@@ -59,6 +59,9 @@ func (s State) Outdated() bool { return !s.Newer.Since.IsZero() }
 
 // Ending reports whether the newest key is being replaced, here or on another machine.
 func (s State) Ending() bool { return len(s.Next) > 0 || s.Outdated() }
+
+// profileFits reports whether the profile describes the newest key, if there is a key.
+func (s State) profileFits() bool { return len(s.Own) == 0 || s.Profile.Describes(s.Own[0]) }
 
 // abandoned returns the state that follows a recovery that will never finish.
 func (s State) abandoned() State { return State{Aside: Union(s.Aside, s.Own...)} }
@@ -87,40 +90,57 @@ func InMemory(p Profile, keys ...seal.Key) *Ring {
 func Load(dir string) (*Ring, error) {
 	r := At(dir)
 	s, err := r.read()
-	if err == nil && len(s.Own) == 0 {
-		err = errhint.Reword(ErrNotSetUp, "this machine has no key: it is not in "+dir)
+	if err != nil {
+		return r, err
 	}
-	return r, err
+	if len(s.Own) == 0 {
+		return r, errhint.Reword(ErrNotSetUp, "this machine has no key: it is not in "+dir)
+	}
+	return r, nil
 }
 
 // read returns the state in the file. If there is no file, or after an error, it returns the last known state.
-func (r *Ring) read() (s State, err error) {
+func (r *Ring) read() (State, error) {
 	if r.file == "" {
 		return *r.last.Load(), nil
 	}
 
-	raw, err := os.ReadFile(r.file)
+	s, err := readState(r.file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return *r.last.Load(), nil
 	}
 	if err != nil {
 		return *r.last.Load(), err
 	}
-	if info, err := os.Stat(r.file); err == nil && secret.Exposed(info, 0o077) {
-		err := fmt.Errorf("%s: mode %v lets others read the backup key", r.file, info.Mode().Perm())
-		return *r.last.Load(), errhint.With(err, "chmod 600 "+human.ShellWord(r.file))
-	}
-	if json.Unmarshal(raw, &s) != nil || len(s.Own) > 0 && !s.Profile.Describes(s.Own[0]) {
-		err := fmt.Errorf("%s is damaged", r.file) // the decoder's error may contain a part of a key
-		return *r.last.Load(), errhint.With(err, "Rename this file. Then get the key back: coffer recover")
-	}
+
 	r.last.Store(&s)
+	return s, nil
+}
+
+// readState reads a key file. It refuses a file that is damaged, or that other users can read.
+func readState(file string) (State, error) {
+	raw, err := os.ReadFile(file)
+	if err != nil {
+		return State{}, err
+	}
+	if info, err := os.Stat(file); err == nil && secret.Exposed(info, 0o077) {
+		err := fmt.Errorf("%s: mode %v lets others read the backup key", file, info.Mode().Perm())
+		return State{}, errhint.With(err, "chmod 600 "+human.ShellWord(file))
+	}
+
+	// The error of the decoder is not reported, because it may contain a part of a key.
+	var s State
+	if json.Unmarshal(raw, &s) != nil || !s.profileFits() {
+		err := fmt.Errorf("%s is damaged", file)
+		return State{}, errhint.With(err, "Rename this file. Then get the key back: coffer recover")
+	}
 	return s, nil
 }
 
 // State reads the keys again, because another process may have changed them.
 func (r *Ring) State() State {
-	s, _ := r.read() // Load has reported a bad file, and a running service must go on
+	// Load has reported a bad file, and a running service must go on.
+	s, _ := r.read()
 	return s
 }
 
@@ -144,15 +164,21 @@ func (r *Ring) change(fn func(*State) error) error {
 		return err
 	}
 	defer unlock()
+
 	s, err := r.read()
 	if err != nil {
 		return err
 	}
 	before := encode(s)
-	if err := fn(&s); err != nil || bytes.Equal(before, encode(s)) {
+	if err := fn(&s); err != nil {
 		return err
 	}
-	return durable.WriteFile(r.file, encode(s), 0o600)
+
+	changed := encode(s)
+	if bytes.Equal(before, changed) {
+		return nil
+	}
+	return durable.WriteFile(r.file, changed, 0o600)
 }
 
 // Begin gives keys to a machine that is being set up. p describes the first, which is the newest. An interrupted setup
@@ -172,11 +198,13 @@ func (r *Ring) EndRecovery() error {
 
 func (r *Ring) begin(p Profile, keys []seal.Key, recovering bool) error {
 	return r.change(func(s *State) error {
-		other := len(s.Own) > 0 && !slices.ContainsFunc(keys, s.Own[0].Equal)
-		if other && !s.Recovering {
-			return errhint.With(fmt.Errorf("%s contains another key", r.file), "If you do not need that key, rename its folder.")
+		hasOtherKey := len(s.Own) > 0 && !slices.ContainsFunc(keys, s.Own[0].Equal)
+		if hasOtherKey && !s.Recovering {
+			err := fmt.Errorf("%s contains another key", r.file)
+			return errhint.With(err, "If you do not need that key, rename its folder.")
 		}
-		if other {
+
+		if hasOtherKey {
 			*s = s.abandoned()
 		}
 		*s = State{Own: Union(keys, s.Own...), Profile: p, Recovering: recovering, Aside: s.Aside}
@@ -208,8 +236,11 @@ func FirstKey(dir string) (seal.Key, error) {
 // because it may be on paper already.
 func (r *Ring) Next() (key seal.Key, err error) {
 	err = r.change(func(s *State) error {
-		if len(s.Next) == 0 || len(s.Own) > 0 && time.Since(s.Made).Abs() > nextTime {
-			s.Next, s.Made = paperKeys{seal.NewKey()}, time.Now()
+		// The first key of a machine never expires, because a vault may know it already.
+		expired := len(s.Own) > 0 && time.Since(s.Made).Abs() > nextLifetime
+		if len(s.Next) == 0 || expired {
+			s.Next = paperKeys{seal.NewKey()}
+			s.Made = time.Now()
 		}
 		key = s.Next[0]
 		return nil
@@ -229,7 +260,8 @@ func (r *Ring) DropNext() error {
 // this machine, and ways say how the user can get the key back.
 func (r *Ring) UseNext(key seal.Key, host string, ways ...Method) error {
 	return r.change(func(s *State) error {
-		if s.Own[0].Equal(key) { // a concurrent command got the same key from Next, and was faster
+		// A concurrent command may have got the same key from Next, and have been faster.
+		if s.Own[0].Equal(key) {
 			for _, way := range ways {
 				s.Profile = s.Profile.With(way).signed(key.Keys(s.Profile.Repository))
 			}
@@ -238,8 +270,10 @@ func (r *Ring) UseNext(key seal.Key, host string, ways ...Method) error {
 		if !slices.ContainsFunc(s.Next, key.Equal) {
 			return errors.New("another command has changed the keys meanwhile, so the new key opens nothing")
 		}
+
+		// The new profile must be the newest even if the clock is wrong, because a recovery tries the newest card first.
+		created := after(time.Now(), s.Profile.Created)
 		target := s.Own[0].Keys(s.Profile.Repository).Target()
-		created := after(time.Now(), s.Profile.Created) // a recovery tries the newest card first
 		profile := NewProfile(key.Repository(target), host, created, ways...)
 		*s = State{Own: Union(s.Next, s.All()...), Profile: profile, Aside: s.Aside}
 		return nil
@@ -251,12 +285,18 @@ func (r *Ring) UseNext(key seal.Key, host string, ways ...Method) error {
 // them.
 func (r *Ring) Enter(p Profile, keys []seal.Key) error {
 	return r.change(func(s *State) error {
-		s.Next = nil // an unfinished key must not open a newer one
-		if slices.ContainsFunc(keys[1:], s.Own[0].Equal) {
-			s.Own, s.Profile, s.Newer = Union(keys, s.Own...), p, Newer{}
-		} else {
+		// An unfinished key must not open a newer one.
+		s.Next = nil
+
+		replacesOurs := slices.ContainsFunc(keys[1:], s.Own[0].Equal)
+		if !replacesOurs {
 			s.Read = Union(s.Read, keys...)
+			return nil
 		}
+
+		s.Own = Union(keys, s.Own...)
+		s.Profile = p
+		s.Newer = Newer{}
 		return nil
 	})
 }

@@ -7,7 +7,10 @@ import (
 )
 
 // LetterFolder is at the top of a folder that is backed up. It contains LetterFile, the owner's letter to the heirs.
-const LetterFolder, LetterFile = "For my family", "Letter.txt"
+const (
+	LetterFolder = "For my family"
+	LetterFile   = "Letter.txt"
+)
 
 // Letter is the text of LetterFile until the owner answers its questions.
 const Letter = letterGreeting + "\n\n" + letterQuestions + "\n\n\n" + letterNote + "\n"

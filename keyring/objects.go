@@ -24,12 +24,8 @@ func encode(v any) []byte {
 const maxObject = 64 << 10
 
 // load reads the first n bytes of an object of a target. It returns nil if the object was deleted or damaged.
-func load(ctx context.Context, b upstream.Backend, name string, n int64) (content []byte, err error) {
-	r, _, err := b.Get(ctx, name, 0, n)
-	if err == nil {
-		content, err = io.ReadAll(io.LimitReader(r, n))
-		err = errors.Join(err, r.Close())
-	}
+func load(ctx context.Context, b upstream.Backend, name string, n int64) ([]byte, error) {
+	content, err := readStart(ctx, b, name, n)
 	switch {
 	case errors.Is(err, upstream.ErrNotExist), errors.Is(err, upstream.ErrDamaged):
 		return nil, nil
@@ -37,6 +33,15 @@ func load(ctx context.Context, b upstream.Backend, name string, n int64) (conten
 		return nil, fmt.Errorf("reading %s: %w", name, err)
 	}
 	return content, nil
+}
+
+func readStart(ctx context.Context, b upstream.Backend, name string, n int64) ([]byte, error) {
+	r, _, err := b.Get(ctx, name, 0, n)
+	if err != nil {
+		return nil, err
+	}
+	content, err := io.ReadAll(io.LimitReader(r, n))
+	return content, errors.Join(err, r.Close())
 }
 
 func put(ctx context.Context, b upstream.Backend, name string, data []byte, o upstream.PutOptions) error {
@@ -50,7 +55,8 @@ func put(ctx context.Context, b upstream.Backend, name string, data []byte, o up
 func names(ctx context.Context, b upstream.Backend, prefix, after string, n int) (all []string, err error) {
 	enough := errors.New("enough names")
 	err = b.List(ctx, prefix, after, func(i upstream.Info) error {
-		if all = append(all, i.Name); len(all) == n {
+		all = append(all, i.Name)
+		if len(all) == n {
 			return enough
 		}
 		return nil

@@ -32,38 +32,62 @@ type Newer struct {
 // Sync writes the small files that describe and link the keys at the target b, if they are missing or out of date. It
 // also reads what other machines have written there about the newest key. It returns the profile of this key.
 func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.ID) (Profile, error) {
-	s := r.State()
-	newest := s.Own[0].Repository(target)
-	p, err := SyncProfile(ctx, b, newest, s.Profile)
+	state := r.State()
+	newest := state.Own[0].Repository(target)
+	profile, err := SyncProfile(ctx, b, newest, state.Profile)
 	if err != nil {
-		return p, err
+		return profile, err
 	}
-	for age, key := range s.Own[1:] {
-		old, raw := key.Repository(target), key.Bytes()
-		if err := keepSealed(ctx, b, newest, olderFolder+old.RepositoryID().String(), append([]byte{byte(age)}, raw[:]...)); err != nil {
-			return p, err
+
+	for age, key := range state.Own[1:] {
+		if err := storeOlder(ctx, b, newest, key, age); err != nil {
+			return profile, err
 		}
-		used, err := names(ctx, b, Folder(old.RepositoryID()), "", 1)
-		if len(used) > 0 {
-			err = keepSealed(ctx, b, old, newerFolder+p.Repository.String(), encode(Newer{p.Host, p.Created}))
-		}
-		// New sheets open the older backups through the newest key. So the sheets of older keys end as soon as the owner
-		// has made new sheets, or removed them.
-		if err == nil && p.Has(MethodHeirs) {
-			err = removeKit(ctx, b, old)
-		}
-		if err != nil {
-			return p, err
+		if err := markReplaced(ctx, b, key.Repository(target), profile); err != nil {
+			return profile, err
 		}
 	}
-	older, err := olderKeys(ctx, b, newest)
-	newer, e := FindNewer(ctx, b, newest)
-	return p, errors.Join(err, e, r.update(s.Own[0], func(s *State) {
-		s.Own, s.Profile = Union(s.Own, older...), s.Profile.Merge(p)
+
+	// Keep what other machines have written, even if only a part of it can be read.
+	older, olderErr := olderKeys(ctx, b, newest)
+	newer, newerErr := FindNewer(ctx, b, newest)
+	updateErr := r.update(state.Own[0], func(s *State) {
+		s.Own = Union(s.Own, older...)
+		s.Profile = s.Profile.Merge(profile)
 		if newer.Since.After(s.Newer.Since) {
 			s.Newer = newer
 		}
-	}))
+	})
+	return profile, errors.Join(olderErr, newerErr, updateErr)
+}
+
+// storeOlder stores an older key in the repository of the newest key, so that the newest key opens both. The key that
+// was replaced last has the age 0.
+func storeOlder(ctx context.Context, b upstream.Backend, newest *seal.Keys, older seal.Key, age int) error {
+	name := olderFolder + older.Repository(newest.Target()).RepositoryID().String()
+	raw := older.Bytes()
+	return keepSealed(ctx, b, newest, name, append([]byte{byte(age)}, raw[:]...))
+}
+
+// markReplaced records in the repository of an old key that the key with the profile newest has replaced it.
+func markReplaced(ctx context.Context, b upstream.Backend, old *seal.Keys, newest Profile) error {
+	objects, err := names(ctx, b, Folder(old.RepositoryID()), "", 1)
+	if err != nil {
+		return err
+	}
+	if len(objects) > 0 {
+		mark := encode(Newer{Host: newest.Host, Since: newest.Created})
+		if err := keepSealed(ctx, b, old, newerFolder+newest.Repository.String(), mark); err != nil {
+			return err
+		}
+	}
+
+	// New sheets open the older backups through the newest key. So the sheets of older keys end as soon as the owner
+	// has made new sheets, or removed them.
+	if newest.Has(MethodHeirs) {
+		return removeKit(ctx, b, old)
+	}
+	return nil
 }
 
 // keepSealed writes an object to the repository of keys, unless an undamaged object has this name.
@@ -81,8 +105,13 @@ func keepSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, name s
 
 // readSealed returns the contents of the undamaged objects in a folder of the repository of keys, in byte order.
 func readSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, dir string) ([]string, error) {
-	repo, found := Repository(b, keys.RepositoryID()), make(map[string]bool)
+	repo := Repository(b, keys.RepositoryID())
 	all, err := names(ctx, repo, dir, "", math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+
+	found := make(map[string]bool)
 	for _, name := range all {
 		raw, err := load(ctx, repo, name, maxObject)
 		if err != nil {
@@ -92,30 +121,41 @@ func readSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, dir st
 			found[string(plain)] = true
 		}
 	}
-	return slices.Sorted(maps.Keys(found)), err
+	return slices.Sorted(maps.Keys(found)), nil
 }
 
 // Reach returns keys, followed by the older keys that they open at a target. After an error, it returns those that it
 // has found so far.
 func Reach(ctx context.Context, b upstream.Backend, target seal.ID, keys ...seal.Key) ([]seal.Key, error) {
+	// The list grows meanwhile, because an older key may open still older ones.
 	for i := 0; i < len(keys); i++ {
 		older, err := olderKeys(ctx, b, keys[i].Repository(target))
-		if keys = Union(keys, older...); err != nil {
+		if err != nil {
 			return keys, err
 		}
+		keys = Union(keys, older...)
 	}
 	return keys, nil
 }
 
 // olderKeys returns the keys in the repository of keys, the newest first.
-func olderKeys(ctx context.Context, b upstream.Backend, keys *seal.Keys) (older []seal.Key, err error) {
+func olderKeys(ctx context.Context, b upstream.Backend, keys *seal.Keys) ([]seal.Key, error) {
+	// Each content begins with the age of its key, so byte order puts the newest first.
 	all, err := readSealed(ctx, b, keys, olderFolder)
+	if err != nil {
+		return nil, err
+	}
+
+	var older []seal.Key
 	for _, plain := range all {
-		if key, err := seal.KeyFromBytes([]byte(plain[min(1, len(plain)):])); err == nil {
+		if plain == "" {
+			continue
+		}
+		if key, err := seal.KeyFromBytes([]byte(plain[1:])); err == nil {
 			older = append(older, key)
 		}
 	}
-	return older, err
+	return older, nil
 }
 
 // Union returns keys, followed by those of more that are new. It does not change keys.
@@ -129,14 +169,22 @@ func Union(keys []seal.Key, more ...seal.Key) []seal.Key {
 }
 
 // FindNewer returns the last replacement of keys that the target b knows, or the zero value.
-func FindNewer(ctx context.Context, b upstream.Backend, keys *seal.Keys) (last Newer, err error) {
+func FindNewer(ctx context.Context, b upstream.Backend, keys *seal.Keys) (Newer, error) {
 	all, err := readSealed(ctx, b, keys, newerFolder)
+	if err != nil {
+		return Newer{}, err
+	}
+
+	var last Newer
 	for _, plain := range all {
-		var n Newer
 		// A thief can write a time that JSON can read, but not write.
-		if json.Unmarshal([]byte(plain), &n) == nil && n.Since.After(last.Since) && n.Since.Year() < 9999 {
-			last = Newer{n.Host, n.Since.UTC()}
+		var mark Newer
+		if json.Unmarshal([]byte(plain), &mark) != nil || mark.Since.Year() >= lastYear {
+			continue
+		}
+		if mark.Since.After(last.Since) {
+			last = Newer{Host: mark.Host, Since: mark.Since.UTC()}
 		}
 	}
-	return last, err
+	return last, nil
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"coffer/internal/errhint"
@@ -37,7 +38,7 @@ func Paper(k seal.Key) [PaperLines]string {
 	raw := k.Bytes()
 	for i := range lines {
 		part := raw[i*lineKey : (i+1)*lineKey]
-		s := crockford.EncodeToString(append(part[:lineKey:lineKey], checksum(i+1, part)...))
+		s := crockford.EncodeToString(slices.Concat(part, checksum(i+1, part)))
 		lines[i] = s[:4] + "-" + s[4:8] + "-" + s[8:12] + "-" + s[12:]
 	}
 	return lines
@@ -66,8 +67,10 @@ func checksum(line int, part []byte) []byte {
 func ParsePaperLine(n int, text string) ([]byte, error) {
 	clean := normalize(text)
 	if len(clean) != lineChars {
-		return nil, errhint.Reword(ErrPaper, fmt.Sprintf("line %d needs %d characters, not %d", n, lineChars, len(clean)))
+		mistake := fmt.Sprintf("line %d needs %d characters, not %d", n, lineChars, len(clean))
+		return nil, errhint.Reword(ErrPaper, mistake)
 	}
+
 	raw, err := crockford.DecodeString(clean)
 	if err != nil || string(raw[lineKey:]) != string(checksum(n, raw[:lineKey])) {
 		return nil, errhint.Reword(ErrPaper, fmt.Sprintf("line %d has a typing mistake", n))
@@ -90,13 +93,15 @@ func IsPaperLine(text string) bool {
 func ParsePaper(text string) (seal.Key, error) {
 	var clean string
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); !strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if !strings.HasPrefix(line, "#") {
 			clean += normalize(strings.TrimPrefix(line, paperMark))
 		}
 	}
 	if len(clean) != PaperLines*lineChars {
 		return seal.Key{}, ErrPaper
 	}
+
 	var raw []byte
 	for i := range PaperLines {
 		part, err := ParsePaperLine(i+1, clean[i*lineChars:][:lineChars])
@@ -122,12 +127,18 @@ func (all paperKeys) MarshalJSON() ([]byte, error) {
 
 func (all *paperKeys) UnmarshalJSON(raw []byte) error {
 	var texts []string
-	err := json.Unmarshal(raw, &texts)
-	for _, text := range texts {
-		key, e := ParsePaper(text)
-		*all, err = append(*all, key), errors.Join(err, e)
+	if err := json.Unmarshal(raw, &texts); err != nil {
+		return err
 	}
-	return err
+
+	for _, text := range texts {
+		key, err := ParsePaper(text)
+		if err != nil {
+			return err
+		}
+		*all = append(*all, key)
+	}
+	return nil
 }
 
 // normalize removes separators, and replaces letters that look like 0 or 1.

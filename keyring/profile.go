@@ -49,13 +49,20 @@ const (
 
 // NewProfile describes the repository of keys.
 func NewProfile(keys *seal.Keys, host string, now time.Time, methods ...Method) Profile {
-	return Profile{Created: now.UTC().Truncate(time.Second), Host: strings.ToValidUTF8(host, "?"), Methods: methods}.signed(keys)
+	p := Profile{
+		Created: now.UTC().Truncate(time.Second),
+		Host:    strings.ToValidUTF8(host, "?"),
+		Methods: methods,
+	}
+	return p.signed(keys)
 }
 
 // signed returns p as the profile of the repository of keys.
 func (p Profile) signed(keys *seal.Keys) Profile {
-	p.Repository, p.MAC = keys.RepositoryID(), ""
+	p.Repository = keys.RepositoryID()
+	p.MAC = ""
 	p.Methods = slices.SortedFunc(slices.Values(p.Methods), Method.compare)
+
 	key := keys.Derive("keyring profile v1")
 	mac := hmac.New(sha256.New, key[:])
 	mac.Write(encode(p))
@@ -79,10 +86,13 @@ func (p Profile) With(m Method) Profile {
 	return p.Merge(Profile{Created: p.Created, Host: p.Host, Methods: []Method{m}})
 }
 
+// lastYear is the last year that JSON can store.
+const lastYear = 9999
+
 // after returns now, or a time after old if now is not a second later. It ignores an old at the end of the times that
 // JSON can store, because a thief with the key can write one.
 func after(now, old time.Time) time.Time {
-	if next := old.Add(time.Second); next.After(now) && old.Year() < 9999 {
+	if next := old.Add(time.Second); next.After(now) && old.Year() < lastYear {
 		return next
 	}
 	return now
@@ -90,11 +100,14 @@ func after(now, old time.Time) time.Time {
 
 // Merge combines two profiles of one key. For each kind of method, the newest counts. So machines need no lock, and an
 // old copy brings nothing back. The MAC of the result is not valid.
-func (p Profile) Merge(o Profile) Profile {
-	if p.Created.IsZero() || cmp.Or(o.Created.Compare(p.Created), cmp.Compare(o.Host, p.Host)) < 0 {
-		p.Created, p.Host = o.Created, o.Host
+func (p Profile) Merge(other Profile) Profile {
+	otherIsFirst := cmp.Or(other.Created.Compare(p.Created), cmp.Compare(other.Host, p.Host)) < 0
+	if p.Created.IsZero() || otherIsFirst {
+		p.Created = other.Created
+		p.Host = other.Host
 	}
-	all := slices.Concat(p.Methods, o.Methods)
+
+	all := slices.Concat(p.Methods, other.Methods)
 	slices.SortFunc(all, Method.compare)
 	p.Methods = nil
 	for _, m := range slices.Backward(all) {
@@ -123,20 +136,33 @@ func (p Profile) Describes(key seal.Key) bool { return p.signedBy(key.Keys(p.Rep
 
 func (p Profile) signedBy(keys *seal.Keys) bool { return hmac.Equal(encode(p), encode(p.signed(keys))) }
 
-// profiles returns both copies of the profile of a repository. They are not verified. In a lost, damaged or
-// unreadable copy, only Store is set.
-func profiles(ctx context.Context, b upstream.Backend, id seal.ID) (copies []Profile, err error) {
+// profiles returns both copies of the profile of a repository, also after an error. They are not verified. In a lost,
+// damaged or unreadable copy, only Repository is set.
+func profiles(ctx context.Context, b upstream.Backend, id seal.ID) (copies []Profile, firstErr error) {
 	for _, name := range profileNames {
-		var p Profile
-		raw, e := load(ctx, Repository(b, id), name, maxObject)
-		damaged := json.Unmarshal(raw, &p)
-		if _, unwritable := json.Marshal(p); damaged != nil || unwritable != nil || p.Repository != id { // some times can only be read
-			p = Profile{Repository: id}
-		}
-		copies, err = append(copies, p), cmp.Or(err, e)
+		raw, err := load(ctx, Repository(b, id), name, maxObject)
+		firstErr = cmp.Or(firstErr, err)
+		copies = append(copies, parseProfile(raw, id))
 	}
-	return copies, err
+	return copies, firstErr
 }
+
+// parseProfile decodes the profile of the repository id. If raw is not such a profile, only Repository is set.
+func parseProfile(raw []byte, id seal.ID) Profile {
+	var p Profile
+	if json.Unmarshal(raw, &p) != nil || p.Repository != id {
+		return Profile{Repository: id}
+	}
+
+	// JSON can read some times that it cannot write.
+	if _, err := json.Marshal(p); err != nil {
+		return Profile{Repository: id}
+	}
+	return p
+}
+
+// equal reports whether p and other have the same encoding.
+func (p Profile) equal(other Profile) bool { return bytes.Equal(encode(p), encode(other)) }
 
 // mergeSigned merges p with those copies that keys have signed.
 func (p Profile) mergeSigned(keys *seal.Keys, copies []Profile) Profile {
@@ -154,12 +180,20 @@ func (p Profile) mergeSigned(keys *seal.Keys, copies []Profile) Profile {
 func SyncProfile(ctx context.Context, b upstream.Backend, keys *seal.Keys, p Profile) (Profile, error) {
 	copies, err := profiles(ctx, b, keys.RepositoryID())
 	p = p.mergeSigned(keys, copies)
-	for i, c := range copies {
-		if err == nil && !bytes.Equal(encode(c), encode(p)) {
-			err = put(ctx, Repository(b, p.Repository), profileNames[i], encode(p), upstream.PutOptions{Reserve: true})
+	if err != nil {
+		return p, err
+	}
+
+	repo := Repository(b, p.Repository)
+	for i, stored := range copies {
+		if stored.equal(p) {
+			continue
+		}
+		if err := put(ctx, repo, profileNames[i], encode(p), upstream.PutOptions{Reserve: true}); err != nil {
+			return p, err
 		}
 	}
-	return p, err
+	return p, nil
 }
 
 // LoadProfile returns the profile in the repository of keys. If it was lost or changed, LoadProfile returns a new one

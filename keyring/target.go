@@ -1,7 +1,6 @@
 package keyring
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,7 +29,10 @@ var (
 	ErrVersion = errors.New("the target belongs to a newer version of coffer")
 )
 
-const targetFormat = "coffer target"
+const (
+	targetFormat  = "coffer target"
+	targetVersion = 1
+)
 
 type targetFile struct {
 	Format  string  `json:"format"`
@@ -40,21 +42,26 @@ type targetFile struct {
 
 // LoadTarget reads the id of a target. No key proves it. The error is [ErrNotSetUp] if it is missing or damaged.
 func LoadTarget(ctx context.Context, b upstream.Backend) (seal.ID, error) {
-	var f targetFile
 	raw, err := load(ctx, b, TargetName, maxObject)
-	switch damaged := json.Unmarshal(raw, &f); {
-	case err != nil:
-	case f.Format == targetFormat && f.Version > 1:
-		err = ErrVersion
-	case damaged != nil || f.Target == seal.ID{}:
-		err = ErrNotSetUp
+	if err != nil {
+		return seal.ID{}, err
 	}
-	return f.Target, err
+
+	// The version comes first, because a newer one may have fields that cannot be decoded.
+	var f targetFile
+	decodeErr := json.Unmarshal(raw, &f)
+	switch {
+	case f.Format == targetFormat && f.Version > targetVersion:
+		return f.Target, ErrVersion
+	case decodeErr != nil, f.Target == seal.ID{}:
+		return f.Target, ErrNotSetUp
+	}
+	return f.Target, nil
 }
 
 // SaveTarget writes the id of a target.
 func SaveTarget(ctx context.Context, b upstream.Backend, id seal.ID, o upstream.PutOptions) error {
-	return put(ctx, b, TargetName, encode(targetFile{targetFormat, 1, id}), o)
+	return put(ctx, b, TargetName, encode(targetFile{Format: targetFormat, Version: targetVersion, Target: id}), o)
 }
 
 // Folder returns the folder of a target that contains a repository. It ends with a slash.
@@ -69,26 +76,43 @@ func Repository(b upstream.Backend, id seal.ID) upstream.Backend {
 // verifies nothing. The error is [ErrNotSetUp] if there is no repository.
 //
 // It has no limit, because anyone who can write to the target could then hide a repository behind empty ones.
-func list(ctx context.Context, b upstream.Backend) (all []Profile, err error) {
+func list(ctx context.Context, b upstream.Backend) ([]Profile, error) {
 	if _, err := LoadTarget(ctx, b); errors.Is(err, ErrVersion) {
 		return nil, err
 	}
-	next, err := names(ctx, b, repositories, "", 1)
-	for len(next) > 0 {
-		after := next[0]
-		folder, _, inside := strings.Cut(strings.TrimPrefix(after, repositories), "/")
-		if id, err := seal.ParseID(folder); inside && err == nil {
-			copies, _ := profiles(ctx, b, id) // a key needs no profile
-			all = append(all, slices.CompactFunc(copies, func(a, b Profile) bool { return bytes.Equal(encode(a), encode(b)) })...)
-			after = max(after, Folder(id)+"~") // no name of coffer is behind this one
+
+	// Each round reads one name, and then skips the rest of its repository.
+	var all []Profile
+	last := ""
+	for {
+		next, err := names(ctx, b, repositories, last, 1)
+		if err != nil {
+			return nil, err
 		}
-		next, err = names(ctx, b, repositories, after, 1)
+		if len(next) == 0 {
+			break
+		}
+		last = next[0]
+
+		folder, _, inFolder := strings.Cut(strings.TrimPrefix(last, repositories), "/")
+		id, err := seal.ParseID(folder)
+		if !inFolder || err != nil {
+			continue
+		}
+
+		// An error does not matter, because a key needs no profile.
+		copies, _ := profiles(ctx, b, id)
+		all = append(all, slices.CompactFunc(copies, Profile.equal)...)
+
+		// All names that coffer writes sort before "~".
+		last = max(last, Folder(id)+"~")
 	}
-	if err == nil && len(all) == 0 {
-		err = ErrNotSetUp
+	if len(all) == 0 {
+		return nil, ErrNotSetUp
 	}
+
 	slices.SortStableFunc(all, func(a, b Profile) int { return b.Created.Compare(a.Created) })
-	return all, err
+	return all, nil
 }
 
 // Public is what a target shows without a key. Nothing in it is verified.
@@ -104,13 +128,15 @@ func Look(ctx context.Context, b upstream.Backend) (Public, error) {
 	if err != nil {
 		return Public{}, err
 	}
+
 	found := Public{Profile: all[0]}
 	for _, p := range all {
 		if p.Heirs().Kit != nil {
 			found.Kits = append(found.Kits, p.Heirs())
 		}
 		if found.Card == nil {
-			found.Card, _ = loadCard(ctx, Repository(b, p.Repository)) // the paper key works without a card
+			// An error does not matter, because the paper key works without a card.
+			found.Card, _ = loadCard(ctx, Repository(b, p.Repository))
 		}
 	}
 	return found, nil
@@ -118,33 +144,43 @@ func Look(ctx context.Context, b upstream.Backend) (Public, error) {
 
 // Open returns the id of a target at which one of the keys opens a repository, and the result of [Reach]. It needs no
 // public file. The error is [ErrNotSetUp] if the target has no repository, and [seal.ErrKey] if the keys open none.
-func Open(ctx context.Context, b upstream.Backend, keys ...seal.Key) (target seal.ID, _ []seal.Key, err error) {
+func Open(ctx context.Context, b upstream.Backend, keys ...seal.Key) (seal.ID, []seal.Key, error) {
 	all, err := list(ctx, b)
 	if err != nil {
-		return target, nil, err
+		return seal.ID{}, nil, err
 	}
+
 	for _, key := range keys {
 		for _, p := range all {
-			k := key.Keys(p.Repository)
-			if ok, err := opens(ctx, Repository(b, p.Repository), p, k); err != nil {
-				return target, nil, err
-			} else if ok {
-				keys, err = Reach(ctx, b, k.Target(), keys...)
-				return k.Target(), keys, err
+			derived := key.Keys(p.Repository)
+			fits, err := opens(ctx, Repository(b, p.Repository), p, derived)
+			if err != nil {
+				return seal.ID{}, nil, err
+			}
+			if fits {
+				reached, err := Reach(ctx, b, derived.Target(), keys...)
+				return derived.Target(), reached, err
 			}
 		}
 	}
+	return seal.ID{}, nil, wrongKey(all)
+}
+
+// wrongKey returns a [seal.ErrKey], whose hint names the days on which the keys of these profiles were made.
+func wrongKey(all []Profile) error {
 	var days []string
 	for _, p := range all {
 		if !p.Created.IsZero() {
 			days = append(days, p.Created.Local().Format("2 January 2006"))
 		}
 	}
-	err = errhint.Reword(seal.ErrKey, "this key does not open these backups")
-	if days != nil {
-		err = errhint.With(err, "Look for a recovery sheet from "+strings.Join(slices.Compact(days), " or ")+`. It may be marked "old".`)
+
+	err := errhint.Reword(seal.ErrKey, "this key does not open these backups")
+	if days == nil {
+		return err
 	}
-	return target, nil, err
+	dates := strings.Join(slices.Compact(days), " or ")
+	return errhint.With(err, "Look for a recovery sheet from "+dates+`. It may be marked "old".`)
 }
 
 // opens reports whether keys have written the profile of a repository, or one of its sealed objects.
@@ -152,6 +188,7 @@ func opens(ctx context.Context, repo upstream.Backend, p Profile, keys *seal.Key
 	if p.signedBy(keys) {
 		return true, nil
 	}
+
 	for _, dir := range []string{"snapshots/", olderFolder} {
 		some, err := names(ctx, repo, dir, "", maxProbes)
 		if err != nil {

@@ -35,6 +35,7 @@ func SaveCard(ctx context.Context, b upstream.Backend, card client.Card) error {
 	if there, _ := loadCard(ctx, b); there != nil && *there == card {
 		return nil
 	}
+
 	text := "This card and your password open these backups: coffer recover\n\n" + card.String() + "\n"
 	return put(ctx, b, cardName, []byte(text), upstream.PutOptions{})
 }
@@ -45,6 +46,7 @@ func loadCard(ctx context.Context, b upstream.Backend) (*client.Card, error) {
 	if text == nil {
 		return nil, err
 	}
+
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	card, err := client.ParseCard(lines[len(lines)-1])
 	if err != nil {
@@ -82,41 +84,49 @@ const maxOlder = 8
 // UpdateMetadata adds missing targets and older keys to the vault's metadata. It removes the addresses in own that
 // targets lacks. It replaces an existing target only if replace returns true, because another machine may have stored
 // better access keys.
-func UpdateMetadata(ctx context.Context, v *client.Client, own, targets []MetadataTarget, replace func(old MetadataTarget) bool) error {
+func UpdateMetadata(
+	ctx context.Context, v *client.Client, own, targets []MetadataTarget, replace func(old MetadataTarget) bool,
+) error {
 	return v.UpdateMetadata(ctx, func(old []byte) ([]byte, error) {
-		n, err := ParseMetadata(old)
+		metadata, err := ParseMetadata(old)
 		if err != nil {
 			return nil, err
 		}
-		n.Targets = slices.DeleteFunc(n.Targets, func(t MetadataTarget) bool {
+
+		metadata.Targets = slices.DeleteFunc(metadata.Targets, func(t MetadataTarget) bool {
 			return slices.ContainsFunc(own, t.same) && !slices.ContainsFunc(targets, t.same)
 		})
 		for _, t := range targets {
-			if i := slices.IndexFunc(n.Targets, t.same); i < 0 {
-				n.Targets = append(n.Targets, t)
-			} else if n.Targets[i] != t && replace(n.Targets[i]) {
-				n.Targets[i] = t
+			i := slices.IndexFunc(metadata.Targets, t.same)
+			switch {
+			case i < 0:
+				metadata.Targets = append(metadata.Targets, t)
+			case metadata.Targets[i] != t && replace(metadata.Targets[i]):
+				metadata.Targets[i] = t
 			}
 		}
-		for i := len(n.Older) + 1; i < len(v.Keys) && i <= maxOlder; i++ {
-			n.Older = append(n.Older, v.Keys[i][:])
+
+		// v.Keys begins with the newest key, which is not in the metadata.
+		for i := len(metadata.Older) + 1; i < len(v.Keys) && i <= maxOlder; i++ {
+			metadata.Older = append(metadata.Older, v.Keys[i][:])
 		}
-		return json.Marshal(n)
+		return json.Marshal(metadata)
 	})
 }
 
 // ParseMetadata reads the metadata that a recovery returns.
-func ParseMetadata(content []byte) (n Metadata, err error) {
-	if len(content) > 0 && json.Unmarshal(content, &n) != nil {
+func ParseMetadata(content []byte) (metadata Metadata, err error) {
+	if len(content) > 0 && json.Unmarshal(content, &metadata) != nil {
 		return Metadata{}, errors.New("the vault's metadata is not readable by this version of coffer")
 	}
-	return n, nil
+	return metadata, nil
 }
 
 // Recovered returns the key that a vault has returned, followed by the older keys in its metadata.
 func Recovered(got *client.Recovered) (keys []seal.Key) {
-	n, _ := ParseMetadata(got.Metadata) // the key works without its metadata
-	for _, raw := range append([][]byte{got.Key[:]}, n.Older...) {
+	// An error does not matter, because the key works without its metadata.
+	metadata, _ := ParseMetadata(got.Metadata)
+	for _, raw := range append([][]byte{got.Key[:]}, metadata.Older...) {
 		if key, err := seal.KeyFromBytes(raw); err == nil {
 			keys = Union(keys, key)
 		}
