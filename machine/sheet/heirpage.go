@@ -32,14 +32,15 @@ func (h HeirPage) Handwritten() []string {
 
 const blank = "______________"
 
-// latin converts text for the standard fonts of PDF.
+// latin converts text for the standard fonts of PDF. A word that they cannot print becomes a blank.
 func latin(text string) string {
 	words := strings.Fields(norm.NFC.String(text))
 	for i, word := range words {
-		var err error
-		if words[i], err = charmap.Windows1252.NewEncoder().String(word); err != nil {
-			words[i] = blank
+		encoded, err := charmap.Windows1252.NewEncoder().String(word)
+		if err != nil {
+			encoded = blank
 		}
+		words[i] = encoded
 	}
 	return strings.Join(words, " ")
 }
@@ -58,65 +59,108 @@ func (h HeirPage) PDF(s keyring.HeirSheet) ([]byte, error) {
 
 // draw draws a sheet with text of size points.
 func (h HeirPage) draw(s keyring.HeirSheet, size float64) *fpdf.Fpdf {
-	f := newPage(fmt.Sprintf("Sheet %d", s.Person()), h.Made)
-	f.SetMargins(16, 14, 16)
-	f.SetY(12)
-	write := func(style string, points, indent float64, format string, args ...any) {
-		f.SetFont(sheetFont, style, points)
-		f.SetX(16 + indent)
-		f.MultiCell(0, points*0.44, latin(fmt.Sprintf(format, args...)), "", "L", false)
+	p := heirWriter{Fpdf: newPage(fmt.Sprintf("Sheet %d", s.Person()), h.Made), size: size}
+	p.SetMargins(heirMargin, 14, heirMargin)
+	p.SetY(12)
+
+	p.write("B", 22, 0, "%s’s photos and papers", h.Owner)
+	p.text("Sheet %d of 3, for %s. Date of the sheets: %s.", s.Person(), h.People[s.Person()-1], keyring.SheetDate(h.Made))
+	p.Ln(3)
+	p.text("%s keeps copies of photos, letters and papers on a disk. The disk is locked. This sheet is half of its key. "+
+		"Each of these two people has another half:", h.Owner)
+	p.Ln(1)
+	for i, person := range h.People {
+		if i+1 != s.Person() {
+			p.emphasis(person)
+		}
 	}
-	head := func(format string, args ...any) { f.Ln(3); write("B", size+2, 0, format, args...) }
-	text := func(format string, args ...any) { write("", size, 0, format, args...) }
-	step := func(n int, format string, args ...any) {
-		f.Ln(1)
-		f.SetFont(sheetFont, "B", size)
-		f.Cell(7, size*0.44, fmt.Sprintf("%d.", n))
-		write("", size, 7, format, args...)
-	}
+
+	p.head("What to do now")
+	p.text("Nothing. Keep this sheet with your own important papers.")
+
+	h.drawSteps(p)
+	p.numbers(s)
+
+	p.head("If somebody asks you for these numbers")
+	p.text("Give them only to the two people above: face to face, or when you have called them yourself. "+
+		"Voices can be faked. No bank, company or helpdesk needs them. Once a year, %s asks you for number 1, "+
+		"to know that you still have this sheet. Number 1 alone is harmless.", h.Owner)
+
+	p.head("Good to know")
+	p.text("This sheet alone opens nothing. Two sheets and the disk open everything, also today. "+
+		"This sheet is not a will: it does not say who may keep what. If you lose it, tell %s.", h.Owner)
+	return p.Fpdf
+}
+
+// drawSteps says how the heirs open the disk.
+func (h HeirPage) drawSteps(p heirWriter) {
 	folder := ""
 	if len(h.Folders) > 0 {
 		folder = ", then its folder “" + strings.Join(h.Folders, "” or “") + "”"
 	}
 
-	write("B", 22, 0, "%s’s photos and papers", h.Owner)
-	text("Sheet %d of 3, for %s. Date of the sheets: %s.", s.Person(), h.People[s.Person()-1], keyring.SheetDate(h.Made))
-	f.Ln(3)
-	text("%s keeps copies of photos, letters and papers on a disk. The disk is locked. This sheet is half of its key. "+
-		"Each of these two people has another half:", h.Owner)
-	f.Ln(1)
-	for i, p := range h.People {
-		if i+1 != s.Person() {
-			write("B", size, 7, "%s", p)
-		}
-	}
-	head("What to do now")
-	text("Nothing. Keep this sheet with your own important papers.")
-	head("If %s has died, or needs you to take over", h.Owner)
-	text("There is no hurry, but do it within a year, because disks age. Until then, keep %s’s phone, its contract and the computers. "+
-		"Many accounts send a code to the phone.", h.Owner)
-	step(1, "Call one of the two people above. One is enough. Meet, and bring both sheets.")
-	step(2, "Fetch the disk. %s wrote: “%s”", h.Owner, h.Place)
-	step(3, "Plug it into any computer: Windows, Mac or Linux. A phone or tablet is not enough.")
-	write("B", size, 7, "If the computer offers to format, erase or repair the disk, or to use it for Time Machine, press Cancel.")
-	step(4, "Open the disk%s. Double-click the file “Open the photos”. A page appears, and guides you. "+
+	p.head("If %s has died, or needs you to take over", h.Owner)
+	p.text("There is no hurry, but do it within a year, because disks age. "+
+		"Until then, keep %s’s phone, its contract and the computers. Many accounts send a code to the phone.", h.Owner)
+	p.step(1, "Call one of the two people above. One is enough. Meet, and bring both sheets.")
+	p.step(2, "Fetch the disk. %s wrote: “%s”", h.Owner, h.Place)
+	p.step(3, "Plug it into any computer: Windows, Mac or Linux. A phone or tablet is not enough.")
+	p.emphasis("If the computer offers to format, erase or repair the disk, or to use it for Time Machine, press Cancel.")
+	p.step(4, "Open the disk%s. Double-click the file “Open the photos”. A page appears, and guides you. "+
 		"If not, open “READ ME”. You cannot break anything, and someone you trust may help you.", folder)
-	step(5, "The page asks for the nine numbers of two sheets. These are yours:")
+	p.step(5, "The page asks for the nine numbers of two sheets. These are yours:")
+}
+
+// heirWriter draws the parts of a sheet for heirs. size is that of its ordinary text, in points.
+type heirWriter struct {
+	*fpdf.Fpdf
+	size float64
+}
+
+// The measures of a sheet for heirs, in mm.
+const (
+	heirMargin     = 16
+	heirIndent     = 7
+	heirLineHeight = 0.44 // for each point of the text
+)
+
+// write draws a paragraph, indented by some mm.
+func (p heirWriter) write(style string, points, indent float64, format string, args ...any) {
+	p.SetFont(sheetFont, style, points)
+	p.SetX(heirMargin + indent)
+	p.MultiCell(0, points*heirLineHeight, latin(fmt.Sprintf(format, args...)), "", "L", false)
+}
+
+func (p heirWriter) text(format string, args ...any) { p.write("", p.size, 0, format, args...) }
+
+func (p heirWriter) emphasis(text string) { p.write("B", p.size, heirIndent, "%s", text) }
+
+func (p heirWriter) head(format string, args ...any) {
+	p.Ln(3)
+	p.write("B", p.size+2, 0, format, args...)
+}
+
+func (p heirWriter) step(n int, format string, args ...any) {
+	p.Ln(1)
+	p.SetFont(sheetFont, "B", p.size)
+	p.Cell(heirIndent, p.size*heirLineHeight, fmt.Sprintf("%d.", n))
+	p.write("", p.size, heirIndent, format, args...)
+}
+
+// numbers draws the nine numbers in three rows.
+func (p heirWriter) numbers(s keyring.HeirSheet) {
 	for i := range keyring.SheetNumbers {
-		if i%3 == 0 {
-			f.Ln(2.5)
+		lineBreaks := 0
+		switch i % 3 {
+		case 0:
+			p.Ln(2.5)
+		case 2:
+			lineBreaks = 1
 		}
-		f.SetFont(sheetFont, "", 12)
-		f.CellFormat(25, 11, fmt.Sprintf("Number %d", i+1), "", 0, "R", false, 0, "")
-		f.SetFont(sheetFont, "B", 21)
-		f.CellFormat(34, 11, s.Number(i+1), "1", i%3/2, "C", false, 0, "")
+
+		p.SetFont(sheetFont, "", 12)
+		p.CellFormat(25, 11, fmt.Sprintf("Number %d", i+1), "", 0, "R", false, 0, "")
+		p.SetFont(sheetFont, "B", 21)
+		p.CellFormat(34, 11, s.Number(i+1), "1", lineBreaks, "C", false, 0, "")
 	}
-	head("If somebody asks you for these numbers")
-	text("Give them only to the two people above: face to face, or when you have called them yourself. Voices can be faked. "+
-		"No bank, company or helpdesk needs them. Once a year, %s asks you for number 1, to know that you still have this sheet. "+
-		"Number 1 alone is harmless.", h.Owner)
-	head("Good to know")
-	text("This sheet alone opens nothing. Two sheets and the disk open everything, also today. "+
-		"This sheet is not a will: it does not say who may keep what. If you lose it, tell %s.", h.Owner)
-	return f
 }
