@@ -51,10 +51,12 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 	var list []saved
 	var sides []loss.Side
 	repos := make(map[*snapshot.Snapshot]*backup.Repo)
+
+	// After an error, go on with the keys and the backups that can be read.
 	target, keys, problem := keyring.Open(ctx, b, keys...)
 	for _, key := range keys {
-		k := key.Repository(target)
-		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, k.RepositoryID()), Keys: k})
+		derived := key.Repository(target)
+		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, derived.RepositoryID()), Keys: derived})
 		if err != nil {
 			return contents{}, err
 		}
@@ -75,7 +77,8 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 	c := plan(ctx, list)
 	c.findLost(ctx, sides, repos)
 	if problem != nil {
-		c.addGap(report.Damage, fmt.Sprintf("Some backups on this disk are damaged, so files may be old or missing: %v.", problem))
+		text := fmt.Sprintf("Some backups on this disk are damaged, so files may be old or missing: %v.", problem)
+		c.addGap(report.Damage, text)
 	}
 	if len(c.saved) == 0 {
 		return contents{}, errors.New(strings.Join(c.texts(), " "))
@@ -90,9 +93,11 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 func present(repo *backup.Repo, all []*snapshot.Snapshot) []saved {
 	var machines [][]choose.Backup
 	for _, s := range slices.Backward(all) {
-		i := slices.IndexFunc(machines, func(own []choose.Backup) bool { return own[0].Host == s.Host && own[0].Continues(s) })
+		successor := func(own []choose.Backup) bool { return own[0].Continues(s) }
+		sameMachine := func(own []choose.Backup) bool { return own[0].Host == s.Host && successor(own) }
+		i := slices.IndexFunc(machines, sameMachine)
 		if i < 0 {
-			i = slices.IndexFunc(machines, func(own []choose.Backup) bool { return own[0].Continues(s) })
+			i = slices.IndexFunc(machines, successor)
 		}
 		if i < 0 {
 			i = len(machines)
@@ -108,7 +113,8 @@ func present(repo *backup.Repo, all []*snapshot.Snapshot) []saved {
 			s := saved{Snapshot: b.Snapshot, repo: repo, host: own[0].Host, machine: own[0].Host, all: own}
 			if b.Host != s.host && hiddenBySuccessor(b, folders) {
 				s.machine = b.Host
-				s.all = slices.DeleteFunc(slices.Clone(own), func(o choose.Backup) bool { return !b.Continues(o.Snapshot) })
+				ofSuccessor := func(other choose.Backup) bool { return !b.Continues(other.Snapshot) }
+				s.all = slices.DeleteFunc(slices.Clone(own), ofSuccessor)
 			}
 			list = append(list, s)
 		}
@@ -159,7 +165,8 @@ func plan(ctx context.Context, list []saved) contents {
 		c.saved = append(c.saved, s)
 
 		// A source may have its backups with another key, so the loop below looks at all keys.
-		c.gaps = append(c.gaps, slices.DeleteFunc(chosen.Gaps, func(g choose.Gap) bool { return g.Kind == choose.NoBackup })...)
+		noBackup := func(g choose.Gap) bool { return g.Kind == choose.NoBackup }
+		c.gaps = append(c.gaps, slices.DeleteFunc(chosen.Gaps, noBackup)...)
 	}
 
 	for _, host := range slices.Sorted(maps.Keys(hosts)) {
@@ -184,22 +191,35 @@ func (c contents) texts() []string {
 // separate numbers the machines of backups that must not be restored into the same folder: two backups of one folder,
 // and overlapping folders with different keys. A thief with the older key may have forged one of them.
 func separate(list []saved) {
-	folder := func(s saved) string { return strings.TrimSuffix(path.Clean("/"+s.TopDir()), "/") + "/" }
-	below := func(a, b saved) bool { return strings.HasPrefix(folder(a), folder(b)) }
 	for i := range list {
 		s := &list[i]
 
 		// The result is one name in a path, whatever was forged.
 		host := cmp.Or(strings.Trim(strings.ReplaceAll(s.machine, "/", "_"), "."), "_")
 		s.machine = host
-		collides := func(o saved) bool {
-			return strings.EqualFold(osfs.FitPath(o.machine), osfs.FitPath(s.machine)) &&
-				(o.Source == s.Source || o.repo != s.repo && (below(o, *s) || below(*s, o)))
-		}
-		for n := 2; slices.ContainsFunc(list[:i], collides); n++ {
+		for n := 2; slices.ContainsFunc(list[:i], s.collides); n++ {
 			s.machine = fmt.Sprintf("%s %d", host, n)
 		}
 	}
+}
+
+// collides reports whether [separate] must give s another machine name than other has.
+func (s saved) collides(other saved) bool {
+	if !strings.EqualFold(osfs.FitPath(other.machine), osfs.FitPath(s.machine)) {
+		return false
+	}
+	if other.Source == s.Source {
+		return true
+	}
+
+	ours, theirs := s.topWithSlash(), other.topWithSlash()
+	overlap := strings.HasPrefix(ours, theirs) || strings.HasPrefix(theirs, ours)
+	return overlap && other.repo != s.repo
+}
+
+// topWithSlash returns the clean path of the top directory, which begins and ends with a slash.
+func (s saved) topWithSlash() string {
+	return strings.TrimSuffix(path.Clean("/"+s.TopDir()), "/") + "/"
 }
 
 // addOlderKey adds the present backups with one key to list, which contains those with newer keys.

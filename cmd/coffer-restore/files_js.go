@@ -34,14 +34,23 @@ func targetsIn(list js.Value) (all []*files) {
 	found := make(map[string]map[string]blob)
 	for i := range list.Length() {
 		f := list.Index(i)
-		if m := inRepository.FindStringSubmatch(f.Get("webkitRelativePath").String()); m != nil && layout.Path(m[2]) == m[2]+"=" {
-			if found[m[1]] == nil {
-				found[m[1]] = make(map[string]blob)
-			}
-			found[m[1]][m[2]] = blob{f}
+		match := inRepository.FindStringSubmatch(f.Get("webkitRelativePath").String())
+		if match == nil {
+			continue
 		}
+		top, name := match[1], match[2]
+		if layout.Path(name) != name+"=" {
+			continue
+		}
+
+		if found[top] == nil {
+			found[top] = make(map[string]blob)
+		}
+		found[top][name] = blob{f}
 	}
-	for _, top := range slices.SortedFunc(maps.Keys(found), func(a, b string) int { return strings.Count(a, "/") - strings.Count(b, "/") }) {
+
+	byDepth := func(a, b string) int { return strings.Count(a, "/") - strings.Count(b, "/") }
+	for _, top := range slices.SortedFunc(maps.Keys(found), byDepth) {
 		all = append(all, &files{byName: found[top], names: slices.Sorted(maps.Keys(found[top]))})
 	}
 	return all
@@ -62,8 +71,10 @@ func (f *files) Get(ctx context.Context, name string, off, n int64) (io.ReadClos
 	if err != nil {
 		return nil, info, err
 	}
+
 	off, n = upstream.CutRange(off, n, info.Size)
-	return io.NopCloser(bufio.NewReaderSize(io.NewSectionReader(f.byName[name], off, n), int(min(n, pieceSize)))), info, nil
+	section := io.NewSectionReader(f.byName[name], off, n)
+	return io.NopCloser(bufio.NewReaderSize(section, int(min(n, pieceSize)))), info, nil
 }
 
 func (f *files) List(_ context.Context, prefix, after string, fn func(upstream.Info) error) error {
@@ -90,17 +101,23 @@ func (b blob) size() int64 { return int64(b.Get("size").Float()) }
 
 func (b blob) ReadAt(p []byte, off int64) (n int, err error) {
 	done := make(chan js.Value)
-	settled := js.FuncOf(func(_ js.Value, a []js.Value) any { done <- a[0]; return nil })
+	settled := js.FuncOf(func(_ js.Value, a []js.Value) any {
+		done <- a[0]
+		return nil
+	})
 	defer settled.Release()
+
 	b.Call("slice", off, off+int64(len(p))).Call("arrayBuffer").Call("then", settled, settled)
 	result := <-done
 	if !result.InstanceOf(js.Global().Get("ArrayBuffer")) {
 		return 0, errhint.With(errors.New("the disk cannot be read"), "Is it still plugged in?")
 	}
-	if n = js.CopyBytesToGo(p, js.Global().Get("Uint8Array").New(result)); n < len(p) {
-		err = io.EOF
+
+	n = js.CopyBytesToGo(p, js.Global().Get("Uint8Array").New(result))
+	if n < len(p) {
+		return n, io.EOF
 	}
-	return n, err
+	return n, nil
 }
 
 // blobWriter collects bytes in the browser, which has more room than the 4 GB of this program.
@@ -110,7 +127,8 @@ type blobWriter struct {
 }
 
 func (w *blobWriter) Write(p []byte) (int, error) {
-	if w.buf = append(w.buf, p...); len(w.buf) >= pieceSize {
+	w.buf = append(w.buf, p...)
+	if len(w.buf) >= pieceSize {
 		w.flush()
 	}
 	return len(p), nil
@@ -119,7 +137,8 @@ func (w *blobWriter) Write(p []byte) (int, error) {
 func (w *blobWriter) flush() {
 	a := js.Global().Get("Uint8Array").New(len(w.buf))
 	js.CopyBytesToJS(a, w.buf)
-	w.parts, w.buf = append(w.parts, js.Global().Get("Blob").New([]any{a})), w.buf[:0]
+	w.parts = append(w.parts, js.Global().Get("Blob").New([]any{a}))
+	w.buf = w.buf[:0]
 }
 
 // blob returns all bytes. With this type, a browser does not add ".txt" to the name of a saved file.

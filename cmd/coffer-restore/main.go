@@ -35,6 +35,10 @@ import (
 	"coffer/upstream/folder"
 )
 
+const usage = `Usage: coffer-restore [flags] [DIR]
+
+It restores all backups on this disk into the folder DIR.`
+
 func main() {
 	collector.Limit()
 	r := restorer{in: bufio.NewScanner(os.Stdin), asks: term.IsTerminal(int(os.Stdin.Fd()))}
@@ -42,7 +46,9 @@ func main() {
 	if err != nil {
 		sayError(err)
 	}
-	if r.asks { // otherwise, the window may close before the user has read the result
+
+	// Otherwise, the window may close before the user has read the result.
+	if r.asks {
 		_, _ = r.ask("Press Enter to close. ")
 	}
 	if err != nil {
@@ -60,10 +66,11 @@ func (r *restorer) run(ctx context.Context) error {
 	from := flag.String("from", "", "the `FOLDER` with the backups; default the folder of this program")
 	paper := flag.String("paper-key", "", "read the paper key from this `FILE`")
 	flag.Usage = func() {
-		fmt.Fprintln(flag.CommandLine.Output(), "Usage: coffer-restore [flags] [DIR]\n\nIt restores all backups on this disk into the folder DIR.")
+		fmt.Fprintln(flag.CommandLine.Output(), usage)
 		flag.PrintDefaults()
 	}
 	flag.Parse()
+
 	if *from == "" {
 		program, err := os.Executable()
 		if err != nil {
@@ -76,11 +83,13 @@ func (r *restorer) run(ctx context.Context) error {
 		return fmt.Errorf("there are no backups in %s. Name their folder with -from FOLDER: %w", *from, err)
 	}
 	defer backend.Close()
+
 	public, err := keyring.Look(ctx, backend)
 	if err != nil {
 		return err
 	}
 	say("This disk has backups%s.", public.Profile.Of())
+
 	keys, err := r.keys(ctx, backend, public, *paper)
 	if err != nil {
 		return err
@@ -97,6 +106,7 @@ func (r *restorer) keys(ctx context.Context, b upstream.Backend, public keyring.
 	if file == "" {
 		return r.askKeys(ctx, b, public)
 	}
+
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
@@ -127,47 +137,19 @@ func (r *restorer) askKeys(ctx context.Context, b upstream.Backend, public keyri
 }
 
 // restore writes each backup to TO/MACHINE/PATH.
-func (r *restorer) restore(ctx context.Context, all contents, to string) (err error) {
-	if to == "" {
-		home, err := os.UserHomeDir()
-		if err != nil {
-			return err
-		}
-		to = filepath.Join(home, "Restored")
-		typed, err := r.ask(fmt.Sprintf("Your files will be in %s. Press Enter, or type another folder: ", to))
-		if err != nil {
-			return err
-		}
-		to = cmp.Or(typed, to)
-	}
-	if to, err = filepath.Abs(to); err != nil {
+func (r *restorer) restore(ctx context.Context, all contents, to string) error {
+	to, err := r.destination(to)
+	if err != nil {
 		return err
 	}
 
 	failed := 0
 	for _, s := range all.saved {
-		place, host := s.TopDir(), s.machine
-		say("%s on %s, saved %s: %s, %s", s.Source, host, human.When(s.Time, time.Now()), human.Count(s.Stats.Files, "file"), human.Size(s.Stats.Bytes))
-		report, err := s.repo.Restore(ctx, s.Snapshot, restore.Options{
-			To:       filepath.Join(to, osfs.FitPath(host), osfs.FitPath(place)),
-			Skip:     s.part.Yields,
-			Progress: r.progress(),
-		})
-		if r.asks {
-			fmt.Printf("\r%*s\r", progressWidth, "") // erase the progress
-		}
+		unwritten, err := r.restoreFolder(ctx, s, to)
 		if err != nil {
 			return err
 		}
-
-		for _, f := range report.Failed {
-			say("✗ %s: %s", filepath.FromSlash(f.Path), f.Err)
-		}
-		for _, x := range report.Renamed {
-			dir, name := path.Split(x.Path)
-			say("! \"%s\" in %s is now called %s, because the disk does not allow its name.", name, filepath.Clean(dir), x.Name)
-		}
-		failed += len(report.Failed)
+		failed += unwritten
 	}
 
 	unwritten, err := restoreLost(ctx, all.lost, to)
@@ -182,31 +164,85 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) (err er
 	if err := restoreNewer(ctx, all, to); err != nil {
 		return err
 	}
+
 	if failed > 0 {
 		return fmt.Errorf("%s could not be restored; the others are in %s", human.Count(failed, "file"), to)
 	}
 	if len(all.gaps) > 0 {
-		return errhint.With(fmt.Errorf("your files are in %s, but some may be missing or old", to), "If there is another disk, try that one, too.")
+		err := fmt.Errorf("your files are in %s, but some may be missing or old", to)
+		return errhint.With(err, "If there is another disk, try that one, too.")
 	}
 	say("✓ Your files are in %s.", to)
 	return nil
+}
+
+// destination returns the absolute path of the folder given. If given is empty, it asks for a folder.
+func (r *restorer) destination(given string) (string, error) {
+	if given != "" {
+		return filepath.Abs(given)
+	}
+
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return "", err
+	}
+	usual := filepath.Join(home, "Restored")
+	typed, err := r.ask(fmt.Sprintf("Your files will be in %s. Press Enter, or type another folder: ", usual))
+	if err != nil {
+		return "", err
+	}
+	return filepath.Abs(cmp.Or(typed, usual))
+}
+
+// restoreFolder writes one backup below to. It returns the number of files that it could not write.
+func (r *restorer) restoreFolder(ctx context.Context, s saved, to string) (failed int, err error) {
+	say("%s on %s, saved %s: %s, %s", s.Source, s.machine, human.When(s.Time, time.Now()),
+		human.Count(s.Stats.Files, "file"), human.Size(s.Stats.Bytes))
+
+	result, err := s.repo.Restore(ctx, s.Snapshot, restore.Options{
+		To:       s.below(to),
+		Skip:     s.part.Yields,
+		Progress: r.progress(),
+	})
+	r.eraseProgress()
+	if err != nil {
+		return 0, err
+	}
+
+	sayFailed(result)
+	for _, renamed := range result.Renamed {
+		dir, name := path.Split(renamed.Path)
+		say(`! "%s" in %s is now called %s, because the disk does not allow its name.`,
+			name, filepath.Clean(dir), renamed.Name)
+	}
+	return len(result.Failed), nil
+}
+
+// below returns the folder DIR/MACHINE/PATH, which receives the files of s.
+func (s saved) below(dir string) string {
+	return filepath.Join(dir, osfs.FitPath(s.machine), osfs.FitPath(s.TopDir()))
+}
+
+// sayFailed names the files that a restore could not write.
+func sayFailed(result report.Report) {
+	for _, f := range result.Failed {
+		say("✗ %s: %s", filepath.FromSlash(f.Path), f.Err)
+	}
 }
 
 // restoreLost writes the files of the open losses into a separate folder, because the owner may have deleted them on
 // purpose. It returns the number of files that it could not write.
 func restoreLost(ctx context.Context, all []lost, to string) (failed int, err error) {
 	for _, l := range all {
-		dir := filepath.Join(to, "Lost files", osfs.FitPath(l.of.machine), osfs.FitPath(l.of.TopDir()))
+		dir := l.of.below(filepath.Join(to, "Lost files"))
 		for _, part := range loss.Select(slices.Concat(l.found.Lost, l.found.Along), nil) {
 			s := part.In.Snapshot
-			report, err := l.repos[s].Restore(ctx, s, restore.Options{To: dir, Skip: part.Skip, Merge: true})
+			result, err := l.repos[s].Restore(ctx, s, restore.Options{To: dir, Skip: part.Skip, Merge: true})
 			if err != nil {
 				return failed, fmt.Errorf("restoring the lost files of %s: %w", l.of.Source, err)
 			}
-			for _, f := range report.Failed {
-				say("✗ %s: %s", filepath.FromSlash(f.Path), f.Err)
-			}
-			failed += len(report.Failed)
+			sayFailed(result)
+			failed += len(result.Failed)
 		}
 		say("! %s\n  Their last good versions are in %s.", l.text, dir)
 	}
@@ -226,14 +262,13 @@ func restoreNewer(ctx context.Context, all contents, to string) error {
 
 		later := all.gaps[i].Other
 		name, _ := later.Inside(s.part.Path) // the gap comes from this path
-		dir := filepath.Join(to, "Newer files", osfs.FitPath(s.machine), osfs.FitPath(s.TopDir()))
-		report, err := s.repo.Restore(ctx, later.Snapshot, restore.Options{To: dir, Paths: []string{name}, Strip: true})
+		dir := s.below(filepath.Join(to, "Newer files"))
+		options := restore.Options{To: dir, Paths: []string{name}, Strip: true}
+		result, err := s.repo.Restore(ctx, later.Snapshot, options)
 		if err != nil {
 			return fmt.Errorf("restoring the newer files of %s: %w", s.Source, err)
 		}
-		for _, f := range report.Failed {
-			say("✗ %s: %s", filepath.FromSlash(f.Path), f.Err)
-		}
+		sayFailed(result)
 		say("  The newer files of %s are in %s.", s.Source, dir)
 	}
 	return nil
@@ -247,7 +282,14 @@ func (r *restorer) progress() func(report.Progress) {
 		return nil
 	}
 	return func(p report.Progress) {
-		fmt.Printf("\r%-*s", progressWidth, fmt.Sprintf("  %s, %s restored so far", human.Count(p.Files, "file"), human.Size(p.Bytes)))
+		text := fmt.Sprintf("  %s, %s restored so far", human.Count(p.Files, "file"), human.Size(p.Bytes))
+		fmt.Printf("\r%-*s", progressWidth, text)
+	}
+}
+
+func (r *restorer) eraseProgress() {
+	if r.asks {
+		fmt.Printf("\r%*s\r", progressWidth, "")
 	}
 }
 
