@@ -18,6 +18,7 @@ func (l *Ledger) Run(ctx context.Context, failed func(error)) {
 			return
 		case <-l.wake:
 		}
+
 		if err := l.CleanUp(ctx); err != nil && ctx.Err() == nil {
 			failed(err)
 			time.AfterFunc(10*time.Second, l.wakeUp)
@@ -34,33 +35,47 @@ func (l *Ledger) wakeUp() {
 
 // CleanUp destroys the keys that are not needed any more after the latest commands.
 func (l *Ledger) CleanUp(ctx context.Context) error {
-	l.mu.Lock()
-	changes, upTo := l.uncleaned, l.file.next()
-	l.uncleaned = nil
-	l.mu.Unlock()
-	var err error
+	changes, upTo := l.takeUncleaned()
+
+	// One account that fails must not delay the others.
+	var firstErr error
 	var failed []change
 	for _, c := range changes {
-		if e := l.cleanUpAccount(ctx, c.account); e != nil { // the other accounts must not wait for this one
-			failed, err = append(failed, c), cmp.Or(err, e)
+		if err := l.cleanUpAccount(ctx, c.account); err != nil {
+			failed = append(failed, c)
+			firstErr = cmp.Or(firstErr, err)
 		}
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err == nil {
-		l.file.cleaned = upTo // the next entry records this, so that a restart does not repeat the work
-	}
 	l.uncleaned = append(failed, l.uncleaned...)
-	return err
+	if firstErr != nil {
+		return firstErr
+	}
+
+	// The next entry records this offset, so that a restart does not repeat the work.
+	l.file.cleaned = upTo
+	return nil
+}
+
+// takeUncleaned removes and returns the changes that need a clean-up. All of them are before the offset upTo.
+func (l *Ledger) takeUncleaned() (changes []change, upTo int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	changes = l.uncleaned
+	l.uncleaned = nil
+	return changes, l.file.next()
 }
 
 // cleanUpAccount destroys the keys of one account that the rules do not keep.
 func (l *Ledger) cleanUpAccount(ctx context.Context, id protocol.AccountID) error {
-	done, err := l.keyLocks.lock(id, math.MaxInt)
+	unlock, err := l.keyLocks.lock(id, math.MaxInt)
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer unlock()
+
 	v, err := l.view(id)
 	if err != nil {
 		return err
@@ -69,14 +84,17 @@ func (l *Ledger) cleanUpAccount(ctx context.Context, id protocol.AccountID) erro
 	if err != nil {
 		return err
 	}
-	for _, k := range keys {
-		named := v.names(k)
-		switch {
-		case l.rules.Keeps(v.Account, k.Number, named):
-		case named:
-			err = l.destroySpentKey(ctx, id, v, k)
-		default:
-			err = l.keys.Destroy(id, k)
+
+	for _, key := range keys {
+		named := v.names(key)
+		if l.rules.Keeps(v.Account, key.Number, named) {
+			continue
+		}
+
+		if named {
+			err = l.destroySpentKey(ctx, id, v, key)
+		} else {
+			err = l.keys.Destroy(id, key)
 		}
 		if err != nil {
 			return err
@@ -92,7 +110,8 @@ func (l *Ledger) destroySpentKey(ctx context.Context, id protocol.AccountID, v *
 	if err != nil && !errors.Is(err, ErrKeyLost) {
 		return err
 	}
-	if due, err := l.retire(id, v, unwritten); !due {
+	due, err := l.retire(id, v, unwritten)
+	if err != nil || !due {
 		return err
 	}
 

@@ -20,22 +20,25 @@ import (
 //	0       4     size of the payload
 //	4       4     CRC-32C of all that follows
 //	8       8     synced: size of the file when the write of this entry began; all bytes before were synced
-//	16      8     settled: [Ledger.CleanUp] has handled all entries before this place
+//	16      8     cleaned: [Ledger.CleanUp] has handled all entries before this offset
 //	24      8     mark: random, and the same in all entries. No client knows it, so no payload can look like an entry
 //	32            payload
 type entryFile struct {
 	handle  *os.File
 	size    int64  // on the disk
 	pending []byte // appended, not written yet
-	cleaned int64
-	mark    uint64
-	err     error // error of the first failed write; then the file is not used any more
+	cleaned int64  // for the header of the next entry
+	mark    uint64 // for all headers
+	err     error  // error of the first failed write; then the file is not used any more
 }
 
+// header is the decoded header of an entry; see [entryFile].
 type header struct {
-	size, sum       uint32
-	synced, cleaned int64
-	mark            uint64
+	size     uint32
+	checksum uint32
+	synced   int64
+	cleaned  int64
+	mark     uint64
 }
 
 const (
@@ -50,132 +53,176 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // openFile opens or creates the file and hands each entry to replay. It removes an incomplete write at the end.
 func openFile(path string, replay func(at int64, h header, payload []byte) error) (*entryFile, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	handle, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	l := &entryFile{handle: f, mark: rand.Uint64()}
-	if err := l.load(replay); err != nil {
-		f.Close()
+
+	f := &entryFile{handle: handle, mark: rand.Uint64()}
+	if err := f.load(replay); err != nil {
+		handle.Close()
 		return nil, err
 	}
+
 	// The last process may have been killed before it synced the last entries.
-	return l, errors.Join(f.Sync(), durable.SyncDir(filepath.Dir(path)))
+	return f, errors.Join(handle.Sync(), durable.SyncDir(filepath.Dir(path)))
 }
 
-func (l *entryFile) load(replay func(at int64, h header, payload []byte) error) error {
-	r := bufio.NewReaderSize(l.handle, 1<<20)
-	for buffer := make([]byte, 4096); ; {
+func (f *entryFile) load(replay func(at int64, h header, payload []byte) error) error {
+	r := bufio.NewReaderSize(f.handle, 1<<20)
+	buffer := make([]byte, 4096)
+	for {
 		h, payload, err := readEntry(r, buffer)
 		if err == errDamaged {
-			return l.dropTornWrite()
-		}
-		if err == nil {
-			err = replay(l.size, h, payload)
+			return f.dropTornWrite()
 		}
 		if err != nil {
-			return fmt.Errorf("%s at byte %d: %w", l.handle.Name(), l.size, err)
+			return f.errorAt(f.size, err)
 		}
-		l.cleaned, l.mark = h.cleaned, h.mark
-		l.size += headerSize + int64(h.size)
+		if err := replay(f.size, h, payload); err != nil {
+			return f.errorAt(f.size, err)
+		}
+
+		f.cleaned = h.cleaned
+		f.mark = h.mark
+		f.size += headerSize + int64(h.size)
 	}
 }
 
-var errDamaged = errors.New("the line is damaged")
+func (f *entryFile) errorAt(offset int64, err error) error {
+	return fmt.Errorf("%s at byte %d: %w", f.handle.Name(), offset, err)
+}
 
-// readEntry reads the next entry, into buffer if it fits. If the entry is incomplete, the error is errDamaged.
+var errDamaged = errors.New("the entry is damaged")
+
+// readEntry reads the next entry, into buffer if it fits. If the entry is incomplete, or the file ends before it, the
+// error is errDamaged.
 func readEntry(r io.Reader, buffer []byte) (h header, payload []byte, err error) {
-	line := buffer[:headerSize]
-	if _, err = io.ReadFull(r, line); err == nil {
-		h = parseHeader(line)
-		line = append(line, make([]byte, min(h.size, maxPayload))...)
-		_, err = io.ReadFull(r, line[headerSize:])
+	raw := buffer[:headerSize]
+	if err := readFull(r, raw); err != nil {
+		return h, nil, err
 	}
-	if err == io.EOF || err == io.ErrUnexpectedEOF || err == nil && !h.fits(line) {
-		err = errDamaged
+	h = parseHeader(raw)
+
+	raw = append(raw, make([]byte, min(h.size, maxPayload))...)
+	if err := readFull(r, raw[headerSize:]); err != nil {
+		return h, nil, err
 	}
-	return h, line[headerSize:], err
+	if !h.matches(raw) {
+		return h, nil, errDamaged
+	}
+	return h, raw[headerSize:], nil
+}
+
+// readFull fills b, or returns errDamaged if r ends too early.
+func readFull(r io.Reader, b []byte) error {
+	_, err := io.ReadFull(r, b)
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
+		return errDamaged
+	}
+	return err
 }
 
 // dropTornWrite removes an incomplete write at the end. If a later entry shows that the damaged bytes were synced, cut
 // returns an error, because removing them would lose guesses.
-func (l *entryFile) dropTornWrite() error {
-	info, err := l.handle.Stat()
-	if err != nil || info.Size() == l.size {
+func (f *entryFile) dropTornWrite() error {
+	info, err := f.handle.Stat()
+	if err != nil || info.Size() == f.size {
 		return err
 	}
-	rest, err := io.ReadAll(io.NewSectionReader(l.handle, l.size, info.Size()-l.size))
+	rest, err := io.ReadAll(io.NewSectionReader(f.handle, f.size, info.Size()-f.size))
 	if err != nil {
 		return err
 	}
+
 	for i := 1; i+headerSize <= len(rest); i++ {
-		h := parseHeader(rest[i:])
-		possible := h.mark == l.mark || l.size == 0 // without the first entry, the mark is unknown
-		if h.synced > l.size && possible && int64(h.size) <= int64(len(rest)-i-headerSize) && h.fits(rest[i:][:headerSize+h.size]) {
-			return fmt.Errorf("%s is damaged at byte %d: this server cannot know which guesses it has counted; replace it", l.handle.Name(), l.size)
+		if f.beginsWithLaterWrite(rest[i:]) {
+			return fmt.Errorf("%s is damaged at byte %d: this server cannot know which guesses it has counted; replace it",
+				f.handle.Name(), f.size)
 		}
 	}
-	return l.handle.Truncate(l.size)
+	return f.handle.Truncate(f.size)
+}
+
+// beginsWithLaterWrite reports whether b begins with an intact entry that was written after the byte at f.size had been
+// synced.
+func (f *entryFile) beginsWithLaterWrite(b []byte) bool {
+	h := parseHeader(b)
+
+	// Without the first entry, the mark is unknown.
+	markFits := h.mark == f.mark || f.size == 0
+	isComplete := int64(h.size) <= int64(len(b)-headerSize)
+	return h.synced > f.size && markFits && isComplete && h.matches(b[:headerSize+h.size])
 }
 
 func parseHeader(b []byte) header {
-	n := binary.BigEndian
-	return header{n.Uint32(b), n.Uint32(b[4:]), int64(n.Uint64(b[8:])), int64(n.Uint64(b[16:])), n.Uint64(b[24:])}
+	return header{
+		size:     binary.BigEndian.Uint32(b),
+		checksum: binary.BigEndian.Uint32(b[4:]),
+		synced:   int64(binary.BigEndian.Uint64(b[8:])),
+		cleaned:  int64(binary.BigEndian.Uint64(b[16:])),
+		mark:     binary.BigEndian.Uint64(b[24:]),
+	}
 }
 
-// fits reports whether entry is whole and has the header h.
-func (h header) fits(line []byte) bool {
-	return h.size > 0 && len(line) == headerSize+int(h.size) && crc32.Checksum(line[8:], castagnoli) == h.sum
+// matches reports whether raw is an intact entry with the header h.
+func (h header) matches(raw []byte) bool {
+	return h.size > 0 && len(raw) == headerSize+int(h.size) && crc32.Checksum(raw[8:], castagnoli) == h.checksum
 }
 
 // next returns the offset of the next entry.
-func (l *entryFile) next() int64 { return l.size + int64(len(l.pending)) }
+func (f *entryFile) next() int64 { return f.size + int64(len(f.pending)) }
 
-// append adds an entry, which [file.sync] writes.
-func (l *entryFile) append(payload []byte) {
-	n, start := binary.BigEndian, len(l.pending)
-	b := n.AppendUint32(l.pending, uint32(len(payload)))
-	b = n.AppendUint32(b, 0)
-	b = n.AppendUint64(b, uint64(l.size))
-	b = n.AppendUint64(b, uint64(l.cleaned))
-	b = n.AppendUint64(b, l.mark)
+// append adds an entry, which [entryFile.sync] writes.
+func (f *entryFile) append(payload []byte) {
+	start := len(f.pending)
+	b := binary.BigEndian.AppendUint32(f.pending, uint32(len(payload)))
+	b = binary.BigEndian.AppendUint32(b, 0)
+	b = binary.BigEndian.AppendUint64(b, uint64(f.size))
+	b = binary.BigEndian.AppendUint64(b, uint64(f.cleaned))
+	b = binary.BigEndian.AppendUint64(b, f.mark)
 	b = append(b, payload...)
-	n.PutUint32(b[start+4:], crc32.Checksum(b[start+8:], castagnoli))
-	l.pending = b
+
+	// The checksum replaces the zero above.
+	binary.BigEndian.PutUint32(b[start+4:], crc32.Checksum(b[start+8:], castagnoli))
+	f.pending = b
 }
 
 // sync writes what was appended. When it returns nil, the entries are on the disk.
-func (l *entryFile) sync() error {
-	if l.err != nil || len(l.pending) == 0 {
-		return l.err
+func (f *entryFile) sync() error {
+	if f.err != nil || len(f.pending) == 0 {
+		return f.err
 	}
-	if _, err := l.handle.WriteAt(l.pending, l.size); err != nil {
-		return l.fail(err)
+
+	if _, err := f.handle.WriteAt(f.pending, f.size); err != nil {
+		return f.fail(err)
 	}
-	if err := l.handle.Sync(); err != nil {
-		return l.fail(err)
+	if err := f.handle.Sync(); err != nil {
+		return f.fail(err)
 	}
-	l.size += int64(len(l.pending))
-	l.pending = l.pending[:0]
+
+	f.size += int64(len(f.pending))
+	f.pending = f.pending[:0]
 	return nil
 }
 
 // fail stops all use of the file, because its content is unknown after a failed write.
-func (l *entryFile) fail(err error) error {
-	l.err = fmt.Errorf("%w: %w", ErrStopped, err)
-	return l.err
+func (f *entryFile) fail(err error) error {
+	f.err = fmt.Errorf("%w: %w", ErrStopped, err)
+	return f.err
 }
 
 // read returns the payload of the entry at an offset.
-func (l *entryFile) read(at int64) ([]byte, error) {
-	if l.err != nil {
-		return nil, l.err
+func (f *entryFile) read(at int64) ([]byte, error) {
+	if f.err != nil {
+		return nil, f.err
 	}
-	_, payload, err := readEntry(io.NewSectionReader(l.handle, at, l.size-at), make([]byte, 1024))
+
+	_, payload, err := readEntry(io.NewSectionReader(f.handle, at, f.size-at), make([]byte, 1024))
 	if err != nil {
-		return nil, fmt.Errorf("%s at byte %d: %w", l.handle.Name(), at, err)
+		return nil, f.errorAt(at, err)
 	}
 	return payload, nil
 }
 
-func (l *entryFile) close() error { return l.handle.Close() }
+func (f *entryFile) close() error { return f.handle.Close() }

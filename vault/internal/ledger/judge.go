@@ -23,69 +23,97 @@ type Rules struct {
 }
 
 // Standard are the rules of every server: ten guesses.
-var Standard = Rules{Budget: protocol.Budget, Verify: func(command any, key protocol.PublicKey) bool {
-	switch c := command.(type) {
+var Standard = Rules{Budget: protocol.Budget, Verify: verifyCommand}
+
+func verifyCommand(command any, key protocol.PublicKey) bool {
+	switch command := command.(type) {
 	case *protocol.Put:
-		return c.Part.Verify(key)
+		return command.Part.Verify(key)
 	case *protocol.Guess:
-		return c.Verify(key)
+		return command.Verify(key)
 	}
 	return false
-}}
+}
 
 // Judge returns the account after a command, and whether the command was accepted. Judge depends on no clock, no other
 // server and no membership. It accepts no command twice. The command is a *[protocol.Put] or a *[protocol.Guess].
-func (r Rules) Judge(id protocol.AccountID, b Account, command any) (_ Account, accepted bool) {
-	switch c := command.(type) {
+func (r Rules) Judge(id protocol.AccountID, account Account, command any) (_ Account, accepted bool) {
+	switch command := command.(type) {
 	case *protocol.Put:
-		p := &c.Part
-		if c.Owner.AccountID() != id || p.Kind >= protocol.Kinds || p.Number <= b.Numbers[p.Kind] {
-			return b, false
-		}
-		if !r.Verify(c, c.Owner) {
-			return b, false
-		}
-		if p.Kind == protocol.KindCard {
-			card, err := p.Card()
-			if err != nil {
-				return b, false
-			}
-			b.Card = card.Key
-		}
-		b.Numbers[p.Kind] = p.Number
-		if p.Kind == protocol.KindCard || p.Kind == protocol.KindReset { // not a record: laptops renew records by themselves
-			b.Guesses = nil
-		}
-		return b, true
-
+		return r.judgePut(id, account, command)
 	case *protocol.Guess:
-		// A guess for another record counts, too, because other servers may have that record.
-		if c.Account != id || b.Numbers[protocol.KindCard] == 0 || !c.At.SameBudget(b.Numbers.At()) {
-			return b, false
-		}
-		if r.Spent(b) || b.guessIndex(c) >= 0 {
-			return b, false
-		}
-		if !r.Verify(c, b.Card) {
-			return b, false
-		}
-		b.Guesses = append(slices.Clip(b.Guesses), *c)
-		return b, true
+		return r.judgeGuess(id, account, command)
 	}
-	return b, false
+	return account, false
+}
+
+// judgePut accepts a part that the owner has signed, if its number is higher than the number of the stored part.
+func (r Rules) judgePut(id protocol.AccountID, account Account, put *protocol.Put) (_ Account, accepted bool) {
+	part := &put.Part
+	if put.Owner.AccountID() != id || part.Kind >= protocol.Kinds {
+		return account, false
+	}
+	if part.Number <= account.Numbers[part.Kind] {
+		return account, false
+	}
+	if !r.Verify(put, put.Owner) {
+		return account, false
+	}
+
+	if part.Kind == protocol.KindCard {
+		card, err := part.Card()
+		if err != nil {
+			return account, false
+		}
+		account.Card = card.Key
+	}
+	account.Numbers[part.Kind] = part.Number
+
+	// A new record does not clear the guesses, because laptops renew records by themselves.
+	if part.Kind == protocol.KindCard || part.Kind == protocol.KindReset {
+		account.Guesses = nil
+	}
+	return account, true
+}
+
+// judgeGuess counts a new guess that the present card has signed, unless the budget is spent.
+func (r Rules) judgeGuess(id protocol.AccountID, account Account, guess *protocol.Guess) (_ Account, accepted bool) {
+	hasCard := account.Numbers[protocol.KindCard] != 0
+	if guess.Account != id || !hasCard {
+		return account, false
+	}
+
+	// The guess must name the present card and reset. It may name another record, because other servers may have it.
+	if !guess.At.SameBudget(account.Numbers.At()) {
+		return account, false
+	}
+	if r.Spent(account) {
+		return account, false
+	}
+	if account.isCounted(guess) {
+		return account, false
+	}
+	if !r.Verify(guess, account.Card) {
+		return account, false
+	}
+
+	account.Guesses = append(slices.Clip(account.Guesses), *guess)
+	return account, true
 }
 
 // guessIndex returns the index of a counted guess, or -1. It ignores the signature, because the card can sign one guess
 // in many ways.
-func (b *Account) guessIndex(g *protocol.Guess) int {
-	return slices.IndexFunc(b.Guesses, func(o protocol.Guess) bool { return o.At == g.At && o.Element == g.Element })
+func (a *Account) guessIndex(g *protocol.Guess) int {
+	return slices.IndexFunc(a.Guesses, func(o protocol.Guess) bool { return o.At == g.At && o.Element == g.Element })
 }
 
+func (a *Account) isCounted(g *protocol.Guess) bool { return a.guessIndex(g) >= 0 }
+
 // isCurrent reports whether a guess is for the present record. The server answers no other guess.
-func (b *Account) isCurrent(g protocol.Guess) bool { return g.At == b.Numbers.At() }
+func (a *Account) isCurrent(g protocol.Guess) bool { return g.At == a.Numbers.At() }
 
 // Spent reports whether all guesses are used up.
-func (r Rules) Spent(b Account) bool { return len(b.Guesses) >= r.Budget }
+func (r Rules) Spent(account Account) bool { return len(account.Guesses) >= r.Budget }
 
 // Keeps reports whether the server keeps a key that it made for the record with this number. named means that the
 // record of the account names the key.
@@ -93,7 +121,15 @@ func (r Rules) Spent(b Account) bool { return len(b.Guesses) >= r.Budget }
 // The server keeps keys for later records, because such a record may be signed already. After the last guess, it writes
 // down its answers, and destroys the present key. But it keeps a key that has answered none of these guesses, because
 // the owner's new card may arrive after the new record.
-func (r Rules) Keeps(b Account, number uint64, named bool) bool {
-	current := b.Numbers[protocol.KindRecord]
-	return number > current || number == current && named && !(r.Spent(b) && slices.ContainsFunc(b.Guesses, b.isCurrent))
+func (r Rules) Keeps(account Account, number uint64, named bool) bool {
+	current := account.Numbers[protocol.KindRecord]
+	if number > current {
+		return true
+	}
+	if number != current || !named {
+		return false
+	}
+
+	usedUp := r.Spent(account) && slices.ContainsFunc(account.Guesses, account.isCurrent)
+	return !usedUp
 }

@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +60,7 @@ type Ledger struct {
 	accounts  map[protocol.AccountID]*storedAccount
 	cards     map[uint64]int64 // offset of each card part in the file, by hash of the card's key
 	seed      maphash.Seed
-	uncleaned []change // changes that Settle has not handled, in the order of the file
+	uncleaned []change // changes that CleanUp has not handled, in the order of the file
 }
 
 // keyName names the key for one record of an account.
@@ -88,16 +87,24 @@ type change struct {
 // write.
 func Open(dir string, keys Keys, now func() time.Time) (*Ledger, error) {
 	l := &Ledger{
-		rules: Standard, keys: keys, wake: make(chan struct{}, 1), now: now,
+		rules:    Standard,
+		keys:     keys,
 		keyLocks: keyLocks{accounts: make(map[protocol.AccountID]*keyLock)},
-		accounts: make(map[protocol.AccountID]*storedAccount), cards: make(map[uint64]int64), seed: maphash.MakeSeed(),
+		wake:     make(chan struct{}, 1),
+		now:      now,
+		keyTests: rate.NewLimiter(rate.Every(10*time.Second), 30),
+		accounts: make(map[protocol.AccountID]*storedAccount),
+		cards:    make(map[uint64]int64),
+		seed:     maphash.MakeSeed(),
 	}
-	l.keyTests = rate.NewLimiter(rate.Every(10*time.Second), 30)
 	l.rules.Verify = new(verified).verify
-	var err error
-	if l.file, err = openFile(filepath.Join(dir, "ledger"), l.replay); err != nil {
+
+	file, err := openFile(filepath.Join(dir, "ledger"), l.replay)
+	if err != nil {
 		return nil, fmt.Errorf("opening the ledger: %w", err)
 	}
+	l.file = file
+
 	l.wakeUp()
 	return l, nil
 }
@@ -109,7 +116,7 @@ func (l *Ledger) Close() error {
 	return l.file.close()
 }
 
-// entry is the content of an entry: exactly one field is set.
+// entry is the payload of an entry in the file: exactly one field is set.
 type entry struct {
 	_       struct{} `cbor:",toarray"`
 	Put     *protocol.Put
@@ -117,6 +124,7 @@ type entry struct {
 	Answers *answers
 }
 
+// answers are the evaluations of ten guesses. They outlive the key.
 type answers struct {
 	_         struct{} `cbor:",toarray"`
 	Account   protocol.AccountID
@@ -129,55 +137,75 @@ func (l *Ledger) replay(at int64, h header, payload []byte) error {
 	if err := protocol.DecodeOwn(payload, &e); err != nil {
 		return err
 	}
+
 	for len(l.uncleaned) > 0 && l.uncleaned[0].at < h.cleaned {
 		l.uncleaned = l.uncleaned[1:]
 	}
+
+	// This server has verified the signatures before it wrote the entry.
 	rules := l.rules
-	rules.Verify = func(any, protocol.PublicKey) bool { return true } // this server has verified it before
+	rules.Verify = func(any, protocol.PublicKey) bool { return true }
 	if !l.apply(rules, at, &e) {
-		return errors.New("a line that was accepted before is refused now")
+		return errors.New("an entry that was accepted before is refused now")
 	}
 	return nil
 }
 
-// apply judges an entry, and changes the state if the entry is accepted.
+// apply judges an entry, and changes the state if the entry is accepted. at is the offset of the entry in the file.
 func (l *Ledger) apply(rules Rules, at int64, e *entry) bool {
-	var id protocol.AccountID
-	var command any
-	switch {
-	case e.Answers != nil:
-		a := l.accounts[e.Answers.Account]
-		if a == nil || len(e.Answers.Evaluated) != len(a.Guesses) {
-			return false
-		}
-		a.answers = at
-		return true
-	case e.Put != nil:
-		id, command = e.Put.Owner.AccountID(), e.Put
-	case e.Guess != nil:
-		id, command = e.Guess.Account, e.Guess
+	if e.Answers != nil {
+		return l.applyAnswers(at, e.Answers)
 	}
-	a := l.accounts[id]
-	if a == nil {
-		a = new(storedAccount)
+
+	id, command := e.command()
+	stored := l.accounts[id]
+	if stored == nil {
+		stored = new(storedAccount)
 	}
-	next, accepted := rules.Judge(id, a.Account, command)
+	next, accepted := rules.Judge(id, stored.Account, command)
 	if !accepted {
 		return false
 	}
+
 	if e.Put != nil {
-		if e.Put.Part.Kind == protocol.KindCard {
-			l.replaceCard(a.Card, a.parts[protocol.KindCard], next.Card, at)
+		kind := e.Put.Part.Kind
+		if kind == protocol.KindCard {
+			l.replaceCard(stored.Card, stored.parts[kind], next.Card, at)
 		}
-		a.parts[e.Put.Part.Kind] = at
+		stored.parts[kind] = at
 	}
-	if next.Numbers.At() != a.Numbers.At() {
-		a.answers = 0
+	if next.Numbers.At() != stored.Numbers.At() {
+		stored.answers = 0
 	}
-	if rules.Spent(next) || next.Numbers[protocol.KindRecord] != a.Numbers[protocol.KindRecord] {
+
+	hasNewRecord := next.Numbers[protocol.KindRecord] != stored.Numbers[protocol.KindRecord]
+	if hasNewRecord || rules.Spent(next) {
 		l.uncleaned = append(l.uncleaned, change{at, id})
 	}
-	a.Account, l.accounts[id] = next, a
+
+	stored.Account = next
+	l.accounts[id] = stored
+	return true
+}
+
+// command returns the command of an entry for [Rules.Judge], and its account. The command is nil if there is none.
+func (e *entry) command() (id protocol.AccountID, command any) {
+	switch {
+	case e.Put != nil:
+		return e.Put.Owner.AccountID(), e.Put
+	case e.Guess != nil:
+		return e.Guess.Account, e.Guess
+	}
+	return id, nil
+}
+
+// applyAnswers records the offset of the answers, if they fit the counted guesses.
+func (l *Ledger) applyAnswers(at int64, written *answers) bool {
+	stored := l.accounts[written.Account]
+	if stored == nil || len(written.Evaluated) != len(stored.Guesses) {
+		return false
+	}
+	stored.answers = at
 	return true
 }
 
@@ -187,16 +215,20 @@ func (l *Ledger) Put(p *protocol.Puts) (changed bool, err error) {
 	if !p.Verify() {
 		return false, &protocol.Refusal{Reason: protocol.Malformed}
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if a := l.accounts[p.Owner.AccountID()]; a != nil && len(p.Parts) > a.left(l.now()) {
+	stored := l.accounts[p.Owner.AccountID()]
+	if stored != nil && len(p.Parts) > stored.left(l.now()) {
 		return false, errChanges
 	}
+
 	before := l.file.next()
 	if err := l.judgeAll(p); err != nil {
 		return false, err
 	}
-	return l.file.next() > before, l.sync()
+	changed = l.file.next() > before
+	return changed, l.sync()
 }
 
 // Apply judges entries of the log, in their order. Applying an entry again changes nothing.
@@ -211,18 +243,23 @@ func (l *Ledger) Apply(entries []*protocol.Puts) error {
 	return l.sync()
 }
 
-// judgeAll ignores what an honest sender never sends, because the ledger is locked while it verifies signatures.
+// judgeAll judges the parts, and then the guesses. It ignores what an honest sender never sends, because the ledger is
+// locked while it verifies signatures.
 func (l *Ledger) judgeAll(p *protocol.Puts) error {
+	id := p.Owner.AccountID()
 	for _, part := range p.Parts[:min(len(p.Parts), protocol.Kinds)] {
-		if a := l.accounts[p.Owner.AccountID()]; a != nil && a.left(l.now()) == 0 { // a hostile server writes to the log directly
+		// The quota applies here, too, because a hostile server writes to the log directly.
+		if stored := l.accounts[id]; stored != nil && stored.left(l.now()) == 0 {
 			break
 		}
 		if err := l.judge(&entry{Put: &protocol.Put{Owner: p.Owner, Part: part}}); err != nil {
 			return err
 		}
 	}
+
 	for _, g := range p.Guesses[:min(len(p.Guesses), protocol.Budget)] {
-		if g.Account != p.Owner.AccountID() { // otherwise, the owner of any account could sign it
+		// Otherwise, the owner of any account could sign this guess.
+		if g.Account != id {
 			continue
 		}
 		if err := l.judge(&entry{Guess: &g}); err != nil {
@@ -232,7 +269,7 @@ func (l *Ledger) judgeAll(p *protocol.Puts) error {
 	return nil
 }
 
-// judge applies an entry and appends its entry.
+// judge applies an entry, and appends it to the file if it is accepted. A refused entry is no error.
 func (l *Ledger) judge(e *entry) error {
 	if l.file.err != nil {
 		return l.file.err
@@ -240,6 +277,7 @@ func (l *Ledger) judge(e *entry) error {
 	if !l.apply(l.rules, l.file.next(), e) {
 		return nil
 	}
+
 	if e.Put != nil {
 		l.accounts[e.Put.Owner.AccountID()].take(l.now())
 	}
@@ -257,89 +295,110 @@ func (l *Ledger) sync() error {
 // Accepts reports whether a guess may be counted now. If so, the caller adds it to the log. In both cases, the caller
 // then calls [Ledger.Answer].
 func (l *Ledger) Accepts(g *protocol.Guess) bool {
-	b, err := l.account(g.Account)
-	if err != nil || !b.isCurrent(*g) { // an old guess of the owner must not cost a try
+	account, err := l.account(g.Account)
+	if err != nil {
 		return false
 	}
-	_, ok := l.rules.Judge(g.Account, b, g)
-	return ok
+
+	// An old guess of the owner must not cost a try.
+	if !account.isCurrent(*g) {
+		return false
+	}
+	_, accepted := l.rules.Judge(g.Account, account, g)
+	return accepted
 }
 
 // Answer evaluates a guess if it is counted, and refuses it otherwise. Asking again costs no guess.
 func (l *Ledger) Answer(ctx context.Context, g *protocol.Guess) (*protocol.Evaluation, error) {
-	b, err := l.account(g.Account)
-	if err == nil {
-		err = l.refuse(b, g)
-	}
+	account, err := l.account(g.Account)
 	if err != nil {
 		return nil, err
 	}
-	if e, ok := l.cache.get(evaluation{g.Account, g.At[protocol.KindRecord], g.Element}); ok {
-		return &protocol.Evaluation{Evaluated: e}, nil
-	}
-	done, err := l.keyLocks.lock(g.Account, maxWaiting)
-	if err != nil {
+	if err := l.checkCounted(account, g); err != nil {
 		return nil, err
 	}
-	defer done()
-	v, err := l.view(g.Account)
-	if err == nil {
-		err = l.refuse(v.Account, g)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if v.answers != nil {
-		return &protocol.Evaluation{Evaluated: v.answers[v.guessIndex(g)]}, nil
+	if cached, ok := l.cache.get(evaluation{g.Account, g.At[protocol.KindRecord], g.Element}); ok {
+		return &protocol.Evaluation{Evaluated: cached}, nil
 	}
 
-	// The memory has no answer of a lost key, so each repetition would reach the HSM.
-	if l.isLost(g.Account, v) && !l.keyTests.AllowN(l.now(), 1) {
+	unlock, err := l.keyLocks.lock(g.Account, maxWaiting)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+
+	evaluated, err := l.evaluateGuess(ctx, g)
+	if errors.Is(err, ErrKeyLost) {
 		return nil, &protocol.Refusal{Reason: protocol.NoKey}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &protocol.Evaluation{Evaluated: evaluated}, nil
+}
+
+// evaluateGuess returns the answer to a counted guess. The caller holds the key lock of the account.
+func (l *Ledger) evaluateGuess(ctx context.Context, g *protocol.Guess) (none protocol.Element, _ error) {
+	// The account may have changed while the caller waited for the lock.
+	v, err := l.view(g.Account)
+	if err != nil {
+		return none, err
+	}
+	if err := l.checkCounted(v.Account, g); err != nil {
+		return none, err
+	}
+	if v.answers != nil {
+		return v.answers[v.guessIndex(g)], nil
+	}
+
+	// The cache has no answer of a lost key, so each repetition would reach the HSM.
+	if l.isLost(g.Account, v) && !l.keyTests.AllowN(l.now(), 1) {
+		return none, ErrKeyLost
 	}
 
 	key, err := l.key(g.Account, v)
-	var e protocol.Element
-	if err == nil {
-		e, err = l.evaluate(ctx, g.Account, key, g.Element)
+	if err != nil {
+		return none, err
 	}
-	if errors.Is(err, ErrKeyLost) {
-		err = &protocol.Refusal{Reason: protocol.NoKey}
-	}
-	return &protocol.Evaluation{Evaluated: e}, err
+	return l.evaluate(ctx, g.Account, key, g.Element)
 }
 
-// refuse returns nil if the guess is counted, and is for the present record.
-func (l *Ledger) refuse(b Account, g *protocol.Guess) error {
+// checkCounted returns a refusal unless the guess is counted, and is for the present record.
+func (l *Ledger) checkCounted(account Account, g *protocol.Guess) error {
 	switch {
-	case !b.isCurrent(*g):
+	case !account.isCurrent(*g):
 		return &protocol.Refusal{Reason: protocol.Stale}
-	case b.guessIndex(g) >= 0:
+	case account.isCounted(g):
 		return nil
-	case l.rules.Spent(b):
+	case l.rules.Spent(account):
 		return &protocol.Refusal{Reason: protocol.Spent}
-	case !g.Verify(b.Card):
+	case !g.Verify(account.Card):
 		return &protocol.Refusal{Reason: protocol.Malformed}
+	default:
+		return &protocol.Refusal{Reason: protocol.Unavailable}
 	}
-	return &protocol.Refusal{Reason: protocol.Unavailable}
 }
 
-// evaluate is the only use of a key. The caller has the turn of the account.
-func (l *Ledger) evaluate(ctx context.Context, id protocol.AccountID, k Key, e protocol.Element) (protocol.Element, error) {
+// evaluate is the only use of a key. The caller holds the key lock of the account.
+func (l *Ledger) evaluate(
+	ctx context.Context, id protocol.AccountID, key Key, element protocol.Element,
+) (protocol.Element, error) {
 	if err := ctx.Err(); err != nil {
 		return protocol.Element{}, err
 	}
 
 	// The HSM does the work even if the client hangs up. Without the result, each repetition would cost as much again.
-	result, err := l.keys.Evaluate(context.WithoutCancel(ctx), id, k, e)
+	result, err := l.keys.Evaluate(context.WithoutCancel(ctx), id, key, element)
 	if errors.Is(err, ErrKeyLost) {
-		l.lostKeys.Store(keyName{id, k.Number}, true)
+		l.lostKeys.Store(keyName{id, key.Number}, true)
 	}
-	if err == nil {
-		l.lostKeys.Delete(keyName{id, k.Number})
-		l.cache.set(evaluation{id, k.Number, e}, result)
+	if err != nil {
+		return result, err
 	}
-	return result, err
+
+	l.lostKeys.Delete(keyName{id, key.Number})
+	l.cache.set(evaluation{id, key.Number, element}, result)
+	return result, nil
 }
 
 // isLost reports whether the key for the present record has failed at its last use, or is being destroyed.
@@ -353,7 +412,7 @@ func (l *Ledger) isLost(id protocol.AccountID, v *view) bool {
 //
 // Any stranger can cause such tests, so their rate is limited. Without a test, hasKey trusts the key file.
 func (l *Ledger) hasKey(ctx context.Context, id protocol.AccountID, v *view) bool {
-	// This comes before the key file, because spend removes its mark after it has changed the file.
+	// This comes before the key file, because destroySpentKey removes its mark after it has changed the file.
 	if l.isLost(id, v) {
 		return false
 	}
@@ -362,31 +421,35 @@ func (l *Ledger) hasKey(ctx context.Context, id protocol.AccountID, v *view) boo
 	if err != nil {
 		return !errors.Is(err, ErrKeyLost)
 	}
-	if _, tested := l.cache.get(evaluation{id, key.Number, key.Element}); tested || !l.keyTests.AllowN(l.now(), 1) {
+	_, tested := l.cache.get(evaluation{id, key.Number, key.Element})
+	if tested || !l.keyTests.AllowN(l.now(), 1) {
 		return true
 	}
 
-	done, busy := l.keyLocks.lock(id, maxWaiting)
+	unlock, busy := l.keyLocks.lock(id, maxWaiting)
 	if busy != nil {
 		return true
 	}
-	defer done()
+	defer unlock()
 
 	// The key may have been destroyed meanwhile.
 	key, err = l.key(id, v)
-	if err == nil {
-		_, err = l.evaluate(ctx, id, key, key.Element)
+	if err != nil {
+		return !errors.Is(err, ErrKeyLost)
 	}
+	_, err = l.evaluate(ctx, id, key, key.Element)
 	return !errors.Is(err, ErrKeyLost)
 }
 
+// account returns a copy of an account, or refuses with [protocol.Unknown].
 func (l *Ledger) account(id protocol.AccountID) (Account, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if a := l.accounts[id]; a != nil {
-		return a.Account, l.file.err
+	stored := l.accounts[id]
+	if stored == nil {
+		return Account{}, &protocol.Refusal{Reason: protocol.Unknown}
 	}
-	return Account{}, &protocol.Refusal{Reason: protocol.Unknown}
+	return stored.Account, l.file.err
 }
 
 // view is a copy of an account. Even if the account has changed since, the key may evaluate the guesses in the copy,
@@ -397,33 +460,43 @@ type view struct {
 	answers []protocol.Element // to the guesses, if they are written down
 }
 
+// view is like [Ledger.account], but also reads the record and the answers from the file.
 func (l *Ledger) view(id protocol.AccountID) (*view, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	a := l.accounts[id]
-	if a == nil {
+	stored := l.accounts[id]
+	if stored == nil {
 		return nil, &protocol.Refusal{Reason: protocol.Unknown}
 	}
-	v := &view{Account: a.Account}
-	if a.Numbers[protocol.KindRecord] != 0 {
-		e, err := l.read(a.parts[protocol.KindRecord])
-		if err != nil {
-			return nil, err
-		}
-		if body := e.Put.Part.Body; len(body) > 0 {
-			if err := protocol.DecodeOwn(body, &v.record); err != nil {
-				return nil, err
-			}
-		}
+
+	record, err := l.readRecord(stored)
+	if err != nil {
+		return nil, err
 	}
-	if a.answers != 0 {
-		e, err := l.read(a.answers)
+	v := &view{Account: stored.Account, record: record}
+
+	if stored.answers != 0 {
+		e, err := l.read(stored.answers)
 		if err != nil {
 			return nil, err
 		}
 		v.answers = e.Answers.Evaluated
 	}
 	return v, l.file.err
+}
+
+// readRecord returns nil if the account has no record yet, or is deleted.
+func (l *Ledger) readRecord(stored *storedAccount) (*protocol.Record, error) {
+	if stored.Numbers[protocol.KindRecord] == 0 {
+		return nil, nil
+	}
+	e, err := l.read(stored.parts[protocol.KindRecord])
+	if err != nil || len(e.Put.Part.Body) == 0 {
+		return nil, err
+	}
+
+	record := new(protocol.Record)
+	return record, protocol.DecodeOwn(e.Put.Part.Body, record)
 }
 
 // names reports whether the record of the account names the key.
@@ -434,10 +507,14 @@ func (v *view) names(k Key) bool {
 // key returns this server's key that the record names, or [ErrKeyLost].
 func (l *Ledger) key(id protocol.AccountID, v *view) (Key, error) {
 	keys, err := l.keys.List(id)
-	if i := slices.IndexFunc(keys, v.names); i >= 0 {
-		return keys[i], err
+	if err != nil {
+		return Key{}, err
 	}
-	return Key{}, cmp.Or(err, ErrKeyLost)
+	i := slices.IndexFunc(keys, v.names)
+	if i < 0 {
+		return Key{}, ErrKeyLost
+	}
+	return keys[i], nil
 }
 
 func (l *Ledger) read(at int64) (*entry, error) {
@@ -458,52 +535,69 @@ func (l *Ledger) MakeKey(ctx context.Context, r *protocol.KeyRequest) (*protocol
 	if !r.Verify() {
 		return nil, &protocol.Refusal{Reason: protocol.Malformed}
 	}
+
 	id := r.Owner.AccountID()
-	done, err := l.keyLocks.lock(id, maxWaiting)
+	unlock, err := l.keyLocks.lock(id, maxWaiting)
 	if err != nil {
 		return nil, err
 	}
-	defer done()
-	b, err := l.account(id)
+	defer unlock()
+
+	account, err := l.account(id)
 	if err != nil {
 		return nil, err
 	}
-	if r.Number <= b.Numbers[protocol.KindRecord] {
+	currentRecord := account.Numbers[protocol.KindRecord]
+	if r.Number <= currentRecord {
 		return nil, &protocol.Refusal{Reason: protocol.Stale}
 	}
-	keys, err := l.keys.List(id)
+
+	key, err := l.keyForRequest(ctx, r, currentRecord)
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(keys, func(k Key) bool { return k.Number == r.Number && k.Element == r.Element })
 
-	// Otherwise, repeating a request could keep the HSM busy.
-	request := evaluation{id, r.Number, r.Element}
-	if e, known := l.cache.get(request); known && i >= 0 {
-		return &protocol.KeyAnswer{Public: keys[i].Public, Evaluated: e}, nil
+	// Without the cache, repeating a request could keep the HSM busy.
+	if cached, ok := l.cache.get(evaluation{id, r.Number, r.Element}); ok {
+		return &protocol.KeyAnswer{Public: key.Public, Evaluated: cached}, nil
 	}
-	if i < 0 {
-		l.mu.Lock()
-		allowed := l.accounts[id].takeKey(l.now())
-		l.mu.Unlock()
-		if !allowed {
-			return nil, errChanges
-		}
-		later := func(k Key) bool { return k.Number > b.Numbers[protocol.KindRecord] } // no record names it yet
-		if oldest := slices.IndexFunc(keys, later); len(keys) >= maxKeys && oldest >= 0 {
-			if err := l.keys.Destroy(id, keys[oldest]); err != nil {
-				return nil, err
-			}
-		}
+	evaluated, err := l.evaluate(ctx, id, key, r.Element)
+	return &protocol.KeyAnswer{Public: key.Public, Evaluated: evaluated}, err
+}
 
-		// The same request may have made a key that is destroyed now.
-		l.cache.forget(request)
-		k, err := l.keys.Make(ctx, id, r.Number, r.Element)
-		if err != nil {
-			return nil, err
-		}
-		i, keys = len(keys), append(keys, k)
+// keyForRequest returns the key that the same request has made before, or makes one. The caller holds the key lock of
+// the account.
+func (l *Ledger) keyForRequest(ctx context.Context, r *protocol.KeyRequest, currentRecord uint64) (Key, error) {
+	id := r.Owner.AccountID()
+	keys, err := l.keys.List(id)
+	if err != nil {
+		return Key{}, err
 	}
-	e, err := l.evaluate(ctx, id, keys[i], r.Element)
-	return &protocol.KeyAnswer{Public: keys[i].Public, Evaluated: e}, err
+	for _, key := range keys {
+		if key.Number == r.Number && key.Element == r.Element {
+			return key, nil
+		}
+	}
+	if !l.takeKeyQuota(id) {
+		return Key{}, errChanges
+	}
+
+	// The new key replaces the oldest key that no record names yet.
+	oldest := slices.IndexFunc(keys, func(k Key) bool { return k.Number > currentRecord })
+	if len(keys) >= maxKeys && oldest >= 0 {
+		if err := l.keys.Destroy(id, keys[oldest]); err != nil {
+			return Key{}, err
+		}
+	}
+
+	// The same request may have made a key that is destroyed now.
+	l.cache.forget(evaluation{id, r.Number, r.Element})
+	return l.keys.Make(ctx, id, r.Number, r.Element)
+}
+
+// takeKeyQuota counts a new key of a known account, and reports whether it is within the limit of the day.
+func (l *Ledger) takeKeyQuota(id protocol.AccountID) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.accounts[id].takeKey(l.now())
 }

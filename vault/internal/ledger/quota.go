@@ -9,7 +9,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// quota limits how fast an account changes, so that no owner can fill the disk. A restart resets it.
+// quota limits how fast an account changes, so that no owner can fill the disk. A restart clears it.
 type quota struct {
 	day     uint16 // of the last change
 	changes uint8  // accepted parts on this day
@@ -28,32 +28,32 @@ const (
 var errChanges = &protocol.Refusal{Reason: protocol.Busy, Seconds: 24 * 60 * 60}
 
 // advance clears the counts on a new day.
-func (p *quota) advance(now time.Time) {
-	if today := uint16(now.Unix() / (24 * 60 * 60)); p.day != today {
-		*p = quota{day: today}
+func (q *quota) advance(now time.Time) {
+	if today := uint16(now.Unix() / (24 * 60 * 60)); q.day != today {
+		*q = quota{day: today}
 	}
 }
 
 // left returns how many parts the account may still accept today.
-func (p *quota) left(now time.Time) int {
-	p.advance(now)
-	return maxChanges - int(p.changes)
+func (q *quota) left(now time.Time) int {
+	q.advance(now)
+	return maxChanges - int(q.changes)
 }
 
 // take counts an accepted part.
-func (p *quota) take(now time.Time) {
-	if p.left(now) > 0 {
-		p.changes++
+func (q *quota) take(now time.Time) {
+	if q.left(now) > 0 {
+		q.changes++
 	}
 }
 
 // takeKey counts a new key, and reports whether it is within the limit.
-func (p *quota) takeKey(now time.Time) bool {
-	p.advance(now)
-	if p.keys == maxNewKeys {
+func (q *quota) takeKey(now time.Time) bool {
+	q.advance(now)
+	if q.keys == maxNewKeys {
 		return false
 	}
-	p.keys++
+	q.keys++
 	return true
 }
 
@@ -71,26 +71,26 @@ type evaluationCache struct {
 	all map[evaluation]protocol.Element
 }
 
-func (m *evaluationCache) get(e evaluation) (result protocol.Element, ok bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	result, ok = m.all[e]
+func (c *evaluationCache) get(e evaluation) (result protocol.Element, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	result, ok = c.all[e]
 	return result, ok
 }
 
-func (m *evaluationCache) forget(e evaluation) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	delete(m.all, e)
+func (c *evaluationCache) forget(e evaluation) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.all, e)
 }
 
-func (m *evaluationCache) set(e evaluation, result protocol.Element) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.all == nil || len(m.all) >= 100_000 {
-		m.all = make(map[evaluation]protocol.Element)
+func (c *evaluationCache) set(e evaluation, result protocol.Element) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.all == nil || len(c.all) >= 100_000 {
+		c.all = make(map[evaluation]protocol.Element)
 	}
-	m.all[e] = result
+	c.all[e] = result
 }
 
 // verified remembers guesses with the key that has signed them. A server verifies a guess before it adds it to the log,
@@ -104,16 +104,20 @@ type signedGuess struct {
 
 // verify gives the same results as Standard.Verify.
 func (v *verified) verify(command any, key protocol.PublicKey) bool {
-	g, ok := command.(*protocol.Guess)
-	if !ok {
+	g, isGuess := command.(*protocol.Guess)
+	if !isGuess {
 		return Standard.Verify(command, key)
 	}
-	slot, signed := &v[int(binary.BigEndian.Uint16(g.Sig[:]))%len(v)], signedGuess{*g, key}
-	if old := slot.Load(); old != nil && *old == signed {
+
+	signed := signedGuess{guess: *g, card: key}
+	slot := &v[int(binary.BigEndian.Uint16(g.Sig[:]))%len(v)]
+	if known := slot.Load(); known != nil && *known == signed {
 		return true
 	}
-	if ok = Standard.Verify(g, key); ok {
-		slot.Store(&signed)
+
+	if !Standard.Verify(g, key) {
+		return false
 	}
-	return ok
+	slot.Store(&signed)
+	return true
 }

@@ -8,23 +8,24 @@ import (
 )
 
 // Read returns an account by its id or by its card.
-func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (*protocol.Contents, error) {
+func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (_ *protocol.Contents, err error) {
 	id := r.Account
 	if r.Card != (protocol.PublicKey{}) {
-		var err error
-		if id, err = l.find(r.Card); err != nil {
+		id, err = l.find(r.Card)
+		if err != nil {
 			return nil, err
 		}
 	}
-	p, err := l.Parts(id, protocol.KindRecord, protocol.KindCard, protocol.KindReset, protocol.KindMetadata)
+
+	stored, err := l.Parts(id, protocol.KindRecord, protocol.KindCard, protocol.KindReset, protocol.KindMetadata)
 	if err != nil {
 		return nil, err
 	}
-	s, err := l.State(ctx, id)
+	state, err := l.State(ctx, id)
 	if err != nil {
 		return nil, err
 	}
-	return &protocol.Contents{Owner: p.Owner, Parts: p.Parts, State: *s}, nil
+	return &protocol.Contents{Owner: stored.Owner, Parts: stored.Parts, State: *state}, nil
 }
 
 // replaceCard replaces the old card of an account in the index of [Ledger.find]. oldAt and at are the offsets of the
@@ -34,24 +35,32 @@ func (l *Ledger) replaceCard(old protocol.PublicKey, oldAt int64, card protocol.
 		delete(l.cards, hash)
 	}
 	hash := maphash.Comparable(l.seed, card)
-	if _, taken := l.cards[hash]; !taken { // the older account stays, so that a thief of the card cannot hide it behind another account
+
+	// The older account stays, so that a thief of the card cannot hide it behind another account.
+	if _, taken := l.cards[hash]; !taken {
 		l.cards[hash] = at
 	}
 }
 
-func (l *Ledger) find(card protocol.PublicKey) (id protocol.AccountID, err error) {
+// find returns the account that has this card, or refuses with [protocol.Unknown].
+func (l *Ledger) find(cardKey protocol.PublicKey) (none protocol.AccountID, _ error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if at, ok := l.cards[maphash.Comparable(l.seed, card)]; ok {
-		e, err := l.read(at)
-		if err != nil {
-			return id, err
-		}
-		if c, err := e.Put.Part.Card(); err == nil && c.Key == card {
-			return e.Put.Owner.AccountID(), nil
-		}
+	at, indexed := l.cards[maphash.Comparable(l.seed, cardKey)]
+	if !indexed {
+		return none, &protocol.Refusal{Reason: protocol.Unknown}
 	}
-	return id, &protocol.Refusal{Reason: protocol.Unknown}
+	e, err := l.read(at)
+	if err != nil {
+		return none, err
+	}
+
+	// Another key may have the same hash.
+	card, err := e.Put.Part.Card()
+	if err != nil || card.Key != cardKey {
+		return none, &protocol.Refusal{Reason: protocol.Unknown}
+	}
+	return e.Put.Owner.AccountID(), nil
 }
 
 // State returns this server's view of an account.
@@ -71,6 +80,7 @@ func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol
 	if a == nil {
 		return nil, &protocol.Refusal{Reason: protocol.Unknown}
 	}
+
 	p := &protocol.Puts{Guesses: a.Guesses}
 	for _, kind := range kinds {
 		if a.Numbers[kind] == 0 {
@@ -80,7 +90,8 @@ func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol
 		if err != nil {
 			return nil, err
 		}
-		p.Owner, p.Parts = e.Put.Owner, append(p.Parts, e.Put.Part)
+		p.Owner = e.Put.Owner
+		p.Parts = append(p.Parts, e.Put.Part)
 	}
 	return p, l.file.err
 }

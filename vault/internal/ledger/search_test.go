@@ -300,13 +300,13 @@ func TestSearch(t *testing.T) {
 // TestSearchNeedsEachGuard removes one guard of judge.go at a time, and expects that the search fails.
 func TestSearchNeedsEachGuard(t *testing.T) {
 	guards := []struct{ name, code, without string }{
-		{"a put needs a higher number", "p.Number <= b.Numbers[p.Kind]", "p.Number == b.Numbers[p.Kind]"},
-		{"a guess counts once", "|| b.guessIndex(c) >= 0", ""},
-		{"a put needs a signature", "!r.Verify(c, c.Owner)", "false"},
-		{"a guess needs a signature", "!r.Verify(c, b.Card)", "false"},
-		{"a guess names card and reset", "|| !c.At.SameBudget(b.Numbers.At())", ""},
-		{"the budget", "if r.Spent(b) ||", "if"},
-		{"keys for later records stay", "number > current || ", ""},
+		{"a put needs a higher number", "part.Number <= account", "part.Number == account"},
+		{"a guess counts once", "account.isCounted(guess)", "false"},
+		{"a put needs a signature", "!r.Verify(put, put.Owner)", "false"},
+		{"a guess needs a signature", "!r.Verify(guess, account.Card)", "false"},
+		{"a guess names card and reset", "!guess.At.SameBudget(account.Numbers.At())", "false"},
+		{"the budget", "if r.Spent(account) {", "if false {"},
+		{"keys for later records stay", "number > current", "false"},
 	}
 	source, err := os.ReadFile("judge.go")
 	if err != nil {
