@@ -48,7 +48,7 @@ const (
 	Kinds = 4
 )
 
-// MetadataSize is the size of each metadata, so that its length says nothing about its content.
+// MetadataSize is the size of the sealed metadata. It is fixed, so that the length says nothing about its content.
 const MetadataSize = 2048
 
 // Part is one part of an account, signed by its owner.
@@ -80,25 +80,19 @@ func (p *Part) Verify(owner PublicKey) bool {
 
 	switch p.Kind {
 	case KindRecord:
-		if _, err := p.Record(); err != nil && len(p.Body) != 0 {
-			return false
-		}
+		_, err := p.Record()
+		deletesAccount := len(p.Body) == 0
+		return err == nil || deletesAccount
 	case KindCard:
-		if c, err := p.Card(); err != nil || !c.Key.verify(message("card", owner.AccountID()), c.Sig) {
-			return false
-		}
+		card, err := p.Card()
+		return err == nil && card.Key.verify(message("card", owner.AccountID()), card.Sig)
 	case KindReset:
-		if len(p.Body) != 0 {
-			return false
-		}
+		return len(p.Body) == 0
 	case KindMetadata:
-		if len(p.Body) != MetadataSize {
-			return false
-		}
+		return len(p.Body) == MetadataSize
 	default:
 		return false
 	}
-	return true
 }
 
 // Card is the body of a [KindCard]. Its key verifies guesses. The card key signs the account id, so that nobody else
@@ -188,10 +182,13 @@ func (p *Part) Record() (*Record, error) {
 
 	sharesFitMembership := len(r.Shares) >= r.Membership.Threshold() && len(r.Shares) <= len(r.Membership.Friends)
 	if !r.Membership.Valid() || !sharesFitMembership || len(r.Envelope) != ppss.EnvelopeSize {
-		return nil, fmt.Errorf("%w: record with %d shares, envelope of %d bytes", ErrMalformed, len(r.Shares), len(r.Envelope))
+		return nil, fmt.Errorf("%w: record with %d shares, envelope of %d bytes",
+			ErrMalformed, len(r.Shares), len(r.Envelope))
 	}
+
 	for i, s := range r.Shares {
-		if r.ShareIndex(s.Server) != i || !s.Public.Valid() {
+		isDuplicate := r.ShareIndex(s.Server) != i
+		if isDuplicate || !s.Public.Valid() {
 			return nil, fmt.Errorf("%w: share %d of the record", ErrMalformed, i)
 		}
 	}

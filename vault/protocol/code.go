@@ -48,7 +48,10 @@ func (c Code) check() byte {
 }
 
 // double multiplies by x in GF(2)[x]/(x^5+x^2+1).
-func double(v byte) byte { return v<<1&31 ^ v>>4*0b101 }
+func double(v byte) byte {
+	overflow := v >> 4
+	return (v << 1 & 31) ^ (overflow * 0b101)
+}
 
 // String returns the code in groups of four characters. It is a secret.
 func (c Code) String() string {
@@ -68,6 +71,7 @@ func ParseCode(s string) (Code, error) {
 	if len(s) != 16 {
 		return "", ErrCode
 	}
+
 	c := []byte(s)
 	for i := range c {
 		v := strings.IndexByte(letters, s[i])
@@ -76,20 +80,21 @@ func ParseCode(s string) (Code, error) {
 		}
 		c[i] = byte(v)
 	}
+
 	if Code(c).check() != c[15] {
 		return "", ErrCode
 	}
 	return Code(c), nil
 }
 
-// Access is what a person types to reach a vault: a server's address and a code. Cards, invitations and
-// new servers all have such an invitation.
+// Access is what a person types to reach a vault: a server's address and a code. Cards, invitations and pairing codes
+// all have this form.
 type Access struct {
 	Address string // there can be several, separated by commas: each is enough
 	Code    Code
 }
 
-// String returns the invitation that people copy. It is a secret.
+// String returns the text that people copy. It is a secret.
 func (a Access) String() string { return a.Address + "   " + a.Code.String() }
 
 // ParseAccess reads an address and a code, separated by spaces.
@@ -98,11 +103,13 @@ func ParseAccess(line string) (Access, error) {
 	if !found {
 		return Access{}, errors.New("expected the address of a server, a space and a code of 16 characters")
 	}
+
 	for a := range strings.SplitSeq(address, ",") {
 		if _, err := HostPort(a); err != nil {
 			return Access{}, err
 		}
 	}
+
 	c, err := ParseCode(code)
 	return Access{Address: address, Code: c}, err
 }

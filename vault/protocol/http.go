@@ -65,14 +65,26 @@ const DefaultPort = "8470"
 // HostPort returns address with [DefaultPort] if it names no port.
 func HostPort(address string) (string, error) {
 	host, port, err := net.SplitHostPort(address)
-	if err != nil {
-		host, port = strings.Trim(address, "[]"), DefaultPort
+	lacksPort := err != nil
+	if lacksPort {
+		host = strings.Trim(address, "[]")
+		port = DefaultPort
 	}
-	odd := func(r rune) bool { return !unicode.IsPrint(r) || strings.ContainsRune("/@ #?%,", r) }
-	if host == "" || port == "" || len(address) > 100 || strings.ContainsFunc(address, odd) || err != nil && strings.Contains(host, ":") && net.ParseIP(host) == nil {
+
+	// Without a port, only an IPv6 address may contain colons.
+	strayColons := lacksPort && strings.Contains(host, ":") && net.ParseIP(host) == nil
+	badText := len(address) > maxAddress || strings.ContainsFunc(address, isForbiddenInAddress)
+	if host == "" || port == "" || strayColons || badText {
 		return "", fmt.Errorf("%q is not the address of a server", address)
 	}
 	return net.JoinHostPort(host, port), nil
+}
+
+// maxAddress is the size of the longest address in bytes.
+const maxAddress = 100
+
+func isForbiddenInAddress(r rune) bool {
+	return !unicode.IsPrint(r) || strings.ContainsRune("/@ #?%,", r)
 }
 
 // Call sends a message to a server and decodes the answer. A [Refusal] is returned as an error.
@@ -81,11 +93,13 @@ func Call(ctx context.Context, c *http.Client, address, path string, request, an
 	if err != nil {
 		return err
 	}
+
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+host+path, bytes.NewReader(Encode(request)))
 	if err != nil {
 		return err
 	}
 	r.Header.Set("Content-Type", "application/cbor")
+
 	resp, err := c.Do(r)
 	if err != nil {
 		return err
@@ -95,6 +109,7 @@ func Call(ctx context.Context, c *http.Client, address, path string, request, an
 	if err != nil {
 		return err
 	}
+
 	switch resp.StatusCode {
 	case http.StatusOK:
 		return Decode(body, answer)

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 	"unicode"
+	"unicode/utf8"
 
 	"coffer/ppss"
 )
@@ -39,26 +40,32 @@ type Friend struct {
 }
 
 // Valid reports whether the membership has one to seven friends, in order, with different names and keys.
-func (l *Membership) Valid() bool {
-	for i, f := range l.Friends {
-		if CheckName(f.Name) != nil || l.Index(f.Key) != i || i > 0 && l.Friends[i-1].Name >= f.Name {
+func (m *Membership) Valid() bool {
+	if len(m.Friends) == 0 || len(m.Friends) > ppss.MaxNodes {
+		return false
+	}
+
+	for i, friend := range m.Friends {
+		keyIsRepeated := m.Index(friend.Key) != i
+		inOrder := i == 0 || m.Friends[i-1].Name < friend.Name
+		if CheckName(friend.Name) != nil || keyIsRepeated || !inOrder {
 			return false
 		}
 	}
-	return len(l.Friends) > 0 && len(l.Friends) <= ppss.MaxNodes
+	return true
 }
 
 // Index returns the index of the friend with this key, or -1.
-func (l *Membership) Index(key PublicKey) int {
-	return slices.IndexFunc(l.Friends, func(f Friend) bool { return f.Key == key })
+func (m *Membership) Index(key PublicKey) int {
+	return slices.IndexFunc(m.Friends, func(f Friend) bool { return f.Key == key })
 }
 
 // Has reports whether the membership has a friend with this key.
-func (l *Membership) Has(key PublicKey) bool { return l.Index(key) >= 0 }
+func (m *Membership) Has(key PublicKey) bool { return m.Index(key) >= 0 }
 
 // KeyOf returns the key of the friend with this name, or zero.
-func (l *Membership) KeyOf(name string) PublicKey {
-	for _, f := range l.Friends {
+func (m *Membership) KeyOf(name string) PublicKey {
+	for _, f := range m.Friends {
 		if f.Name == name {
 			return f.Key
 		}
@@ -67,13 +74,14 @@ func (l *Membership) KeyOf(name string) PublicKey {
 }
 
 // Threshold returns how many servers of a record are needed to recover the key.
-func (l *Membership) Threshold() int { return len(l.Friends)/2 + 1 }
+func (m *Membership) Threshold() int { return len(m.Friends)/2 + 1 }
 
 const maxName = 40
 
 // CheckName returns an error unless programs can print a name. Control characters could hide a warning.
 func CheckName(s string) error {
-	if s == "" || len(s) > maxName || s != strings.ToValidUTF8(s, "") || strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
+	unprintable := strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
+	if s == "" || len(s) > maxName || !utf8.ValidString(s) || unprintable {
 		return fmt.Errorf("%q is not a name: it needs 1 to %d bytes of printable characters", s, maxName)
 	}
 	return nil
@@ -87,12 +95,12 @@ type SignedMembership struct {
 }
 
 // Vote signs the membership.
-func (l *Membership) Vote(friend ed25519.PrivateKey) Signed {
-	return sign(friend, message("membership", l))
+func (m *Membership) Vote(friend ed25519.PrivateKey) Signed {
+	return sign(friend, message("membership", m))
 }
 
 // Verify reports whether the vote is for this membership.
-func (l *Membership) Verify(vote Signed) bool { return vote.covers(message("membership", l)) }
+func (m *Membership) Verify(vote Signed) bool { return vote.covers(message("membership", m)) }
 
 // Server says which server a person has chosen. The one with the highest number counts.
 type Server struct {
@@ -149,47 +157,54 @@ func (s *Server) Verify(vault VaultID) bool {
 	return ecdsa.VerifyASN1(key, ConfirmationHash(vault, s.Signed.By), c.Sig)
 }
 
-// Invitation is a friend's word about a name: an invitation for this person, or a removal. Of a friend's words about
-// one name, the one with the highest number counts.
+// Invitation is a friend's signed statement about a name: he invites this person, or, without a key, removes him. For
+// each friend and name, the statement with the highest number counts.
 type Invitation struct {
 	_          struct{}   `cbor:",toarray"`
 	Membership Membership // the present membership of the friend. A new person begins with it
 	Name       string
 	Number     uint64    // see [NextNumber]
-	Key        PublicKey // zero for a removal
+	Key        PublicKey // public half of [InvitationKeys.Key]; zero for a removal
 	MAC        [32]byte  // by the key of the invitation, so that a false server cannot invite into a false vault
 	Signed     Signed
 }
 
 // InvitationKeys contains the keys that follow from the code of an invitation.
 type InvitationKeys struct {
-	Key ed25519.PrivateKey
-	mac []byte
+	Key    ed25519.PrivateKey // signs the [Admission] of the invited person
+	macKey []byte             // for [Invitation.MAC]
 }
 
 // NewInvitationKeys derives the keys of an invitation. It is as slow as [CardKey].
 func NewInvitationKeys(c Code) *InvitationKeys {
-	b := stretchCode(c, "coffer vault invitation keys", 2*ed25519.SeedSize)
-	return &InvitationKeys{ed25519.NewKeyFromSeed(b[:ed25519.SeedSize]), b[ed25519.SeedSize:]}
+	stretched := stretchCode(c, "coffer vault invitation keys", 2*ed25519.SeedSize)
+	return &InvitationKeys{
+		Key:    ed25519.NewKeyFromSeed(stretched[:ed25519.SeedSize]),
+		macKey: stretched[ed25519.SeedSize:],
+	}
 }
 
-func (l *InvitationKeys) sum(i *Invitation, by PublicKey) [32]byte {
-	h := hmac.New(sha256.New, l.mac)
+// mac returns the [Invitation.MAC] for the friend with the owner key by.
+func (k *InvitationKeys) mac(i *Invitation, by PublicKey) [32]byte {
+	h := hmac.New(sha256.New, k.macKey)
 	h.Write(message("invitation mac", i.Membership, i.Name, i.Number, by))
 	return [32]byte(h.Sum(nil))
 }
 
-// Match reports whether the friend who made this invitation has signed the invitation.
-func (l *InvitationKeys) Match(i *Invitation) bool {
-	want := l.sum(i, i.Signed.By)
-	return i.Key == Public(l.Key) && hmac.Equal(want[:], i.MAC[:]) && i.Verify()
+// Match reports whether the friend who has made the code of these keys has signed the invitation.
+func (k *InvitationKeys) Match(i *Invitation) bool {
+	want := k.mac(i, i.Signed.By)
+	return i.Key == Public(k.Key) && hmac.Equal(want[:], i.MAC[:]) && i.Verify()
 }
 
-// NewInvitation signs an invitation. If invitation is nil, it signs a removal.
-func NewInvitation(friend ed25519.PrivateKey, membership *Membership, name string, number uint64, line *InvitationKeys) *Invitation {
+// NewInvitation signs an invitation. If keys is nil, it signs a removal.
+func NewInvitation(
+	friend ed25519.PrivateKey, membership *Membership, name string, number uint64, keys *InvitationKeys,
+) *Invitation {
 	i := &Invitation{Membership: *membership, Name: name, Number: number}
-	if line != nil {
-		i.Key, i.MAC = Public(line.Key), line.sum(i, Public(friend))
+	if keys != nil {
+		i.Key = Public(keys.Key)
+		i.MAC = keys.mac(i, Public(friend))
 	}
 	i.Signed = sign(friend, i.signed())
 	return i
@@ -237,8 +252,9 @@ type Vote struct {
 }
 
 // NewVote signs a vote. Call it only after the friend has typed the [FriendCode] of user.
-func NewVote(friend ed25519.PrivateKey, vault VaultID, line, user PublicKey) *Vote {
-	return &Vote{InvitationKey: line, Friend: user, Signed: sign(friend, message("vote", vault, line, user))}
+func NewVote(friend ed25519.PrivateKey, vault VaultID, invitationKey, user PublicKey) *Vote {
+	signed := sign(friend, message("vote", vault, invitationKey, user))
+	return &Vote{InvitationKey: invitationKey, Friend: user, Signed: signed}
 }
 
 // Verify reports whether the vote is signed.
@@ -256,7 +272,9 @@ func FriendCode(vault VaultID, owner PublicKey) Code {
 // NextNumber returns the number of a new password, metadata, invitation or server: the time in milliseconds and 16
 // random bits. It is at least a second above highest, the highest number that the caller has seen.
 func NextNumber(now time.Time, highest uint64) uint64 {
-	return max(uint64(now.UnixMilli())<<16, highest+1000<<16) + rand.Uint64N(1<<16)
+	const oneSecond = 1000 << 16
+	fromClock := uint64(now.UnixMilli()) << 16
+	return max(fromClock, highest+oneSecond) + rand.Uint64N(1<<16)
 }
 
 // RenewedNumber returns the number of a record that replaces another one with the same password. It is only a little
