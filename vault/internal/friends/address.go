@@ -11,9 +11,9 @@ import (
 	"coffer/vault/protocol"
 )
 
-// addressBook contains addresses. They are only hints, because TLS finds the right server. Each source has its own entries, so
-// a hostile server cannot displace true addresses. The keys are owner keys, because a new server often has the address
-// of the old one.
+// addressBook contains addresses. They are only hints, because TLS finds the right server. Each source has its own
+// entries, so a hostile server cannot displace true addresses. The keys are owner keys, because a new server often has
+// the address of the old one.
 type addressBook struct {
 	_       struct{}                        `cbor:",toarray"`
 	Reached map[protocol.PublicKey]string   // the address that has worked last
@@ -22,6 +22,7 @@ type addressBook struct {
 	Typed   []string                        // by the user, or passed on by the owner of this server; newest first
 }
 
+// set stores a value in a map that may be nil.
 func set[V any](m *map[protocol.PublicKey]V, key protocol.PublicKey, value V) {
 	if *m == nil {
 		*m = make(map[protocol.PublicKey]V)
@@ -30,13 +31,14 @@ func set[V any](m *map[protocol.PublicKey]V, key protocol.PublicKey, value V) {
 }
 
 // validAddresses returns the first n valid addresses, each once.
-func validAddresses(n int, addresses ...string) (all []string) {
-	for _, a := range addresses {
-		if _, err := protocol.HostPort(a); err == nil && !slices.Contains(all, a) && len(all) < n {
-			all = append(all, a)
+func validAddresses(n int, addresses ...string) (valid []string) {
+	for _, address := range addresses {
+		_, err := protocol.HostPort(address)
+		if err == nil && len(valid) < n && !slices.Contains(valid, address) {
+			valid = append(valid, address)
 		}
 	}
-	return all
+	return valid
 }
 
 // AddAddresses adds addresses that a user has typed.
@@ -50,26 +52,39 @@ func (v *Vault) AddAddresses(addresses ...string) {
 func (v *Vault) Addresses(first ...string) []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	b, all := &v.facts.Book, slices.Clone(first)
-	for _, f := range v.membership().Friends {
-		all = append(all, b.Reached[f.Key], b.Seen[f.Key])
-		all = append(all, b.Told[f.Key][:min(len(b.Told[f.Key]), 1)]...) // a server names itself first
+	book := &v.facts.Book
+
+	all := slices.Clone(first)
+	for _, friend := range v.membership().Friends {
+		all = append(all, book.Reached[friend.Key], book.Seen[friend.Key])
+
+		// A server names itself first.
+		if told := book.Told[friend.Key]; len(told) > 0 {
+			all = append(all, told[0])
+		}
 	}
-	return validAddresses(protocol.MaxAddresses, append(all, b.Typed...)...)
+	all = append(all, book.Typed...)
+	return validAddresses(protocol.MaxAddresses, all...)
 }
 
 // candidates returns the addresses that have worked last for the friends and for other owners, and all addresses.
 func (v *Vault) candidates(others []protocol.PublicKey) (best, all []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	b, keys := &v.facts.Book, slices.Clone(others)
-	for _, f := range v.membership().Friends {
-		keys = append(keys, f.Key)
+	book := &v.facts.Book
+
+	keys := slices.Clone(others)
+	for _, friend := range v.membership().Friends {
+		keys = append(keys, friend.Key)
 	}
+
+	var hints []string
 	for _, key := range keys {
-		best, all = append(best, b.Reached[key]), append(append(all, b.Seen[key]), b.Told[key]...)
+		best = append(best, book.Reached[key])
+		hints = append(hints, book.Seen[key])
+		hints = append(hints, book.Told[key]...)
 	}
-	all = slices.Concat(best, b.Typed, all)
+	all = slices.Concat(best, book.Typed, hints)
 	return validAddresses(len(best), best...), validAddresses(len(all), all...)
 }
 
@@ -91,7 +106,8 @@ func ipOf(address string) netip.Addr {
 
 // FormatAddress returns the shortest form of an address.
 func FormatAddress(ip netip.Addr, port uint16) string {
-	if ip = ip.Unmap().WithZone(""); strconv.Itoa(int(port)) == protocol.DefaultPort {
+	ip = ip.Unmap().WithZone("")
+	if strconv.Itoa(int(port)) == protocol.DefaultPort {
 		return ip.String()
 	}
 	return netip.AddrPortFrom(ip, port).String()
@@ -108,8 +124,12 @@ func discover(ctx context.Context) (found []string) {
 		return nil
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	conn.WriteToUDPAddrPort([]byte(DiscoveryRequest), netip.MustParseAddrPort("255.255.255.255:"+protocol.DefaultPort))
+	stop := context.AfterFunc(ctx, func() { conn.Close() })
+	defer stop()
+
+	broadcast := netip.MustParseAddrPort("255.255.255.255:" + protocol.DefaultPort)
+	conn.WriteToUDPAddrPort([]byte(DiscoveryRequest), broadcast)
+
 	conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
 	for len(found) < protocol.MaxAddresses {
 		_, from, err := conn.ReadFromUDPAddrPort(make([]byte, 1))

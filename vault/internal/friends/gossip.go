@@ -49,7 +49,7 @@ type Peer struct {
 
 	certificate *tls.Certificate // of the caller, if it is a server
 	port        uint16           // at which this caller listens
-	has         map[string]bool  // its items, encoded
+	has         map[string]bool  // the [itemID] of each item that it has
 }
 
 // Call sends one request. It waits longer than a server waits for Raft.
@@ -60,35 +60,51 @@ func (p *Peer) Call(ctx context.Context, path string, request, answer any) error
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+
 	conn, err := p.dial(ctx)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	t := &http.Transport{DisableKeepAlives: true, DialTLSContext: func(context.Context, string, string) (net.Conn, error) { return conn, nil }}
-	c := &http.Client{Transport: t, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	return protocol.Call(ctx, c, p.Address, path, request, answer)
+
+	client := &http.Client{
+		Transport: &http.Transport{
+			DisableKeepAlives: true,
+			DialTLSContext:    func(context.Context, string, string) (net.Conn, error) { return conn, nil },
+		},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	return protocol.Call(ctx, client, p.Address, path, request, answer)
 }
 
+// dial opens a TLS connection to the server with the key p.ID. If p.ID is zero, dial sets it.
 func (p *Peer) dial(ctx context.Context) (net.Conn, error) {
 	host, err := protocol.HostPort(p.Address)
 	if err != nil {
 		return nil, err
 	}
-	config, first := protocol.ServerTLS(&p.ID), p.ID == protocol.ServerID{}
-	if first {
+
+	isUnknown := p.ID == protocol.ServerID{}
+	config := protocol.ServerTLS(&p.ID)
+	if isUnknown {
 		config = protocol.ServerTLS(nil)
 	}
 	if p.certificate != nil {
 		config.Certificates = []tls.Certificate{*p.certificate}
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, Timeout)
 	defer cancel()
 	conn, err := p.connect(ctx, host, config)
-	if err == nil && first {
-		p.ID = protocol.KeyHash(conn.(*tls.Conn).ConnectionState().PeerCertificates[0].RawSubjectPublicKeyInfo)
+	if err != nil {
+		return nil, err
 	}
-	return conn, err
+
+	if isUnknown {
+		certificate := conn.(*tls.Conn).ConnectionState().PeerCertificates[0]
+		p.ID = protocol.KeyHash(certificate.RawSubjectPublicKeyInfo)
+	}
+	return conn, nil
 }
 
 // Env is the network of a simulated laptop. See [env.As].
@@ -109,12 +125,17 @@ func (p *Peer) connect(ctx context.Context, host string, config *tls.Config) (ne
 func (p *Peer) ReadGossip(ctx context.Context, f func(*protocol.GossipAnswer) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, 6*Timeout)
 	defer cancel()
-	for page := range uint32(maxPages) {
-		var gossip protocol.GossipAnswer
-		if err := p.Call(ctx, protocol.PathGossip, &protocol.GossipRequest{Skip: page * protocol.MaxItems, Port: p.port}, &gossip); err != nil {
+
+	for i := range uint32(maxPages) {
+		request := &protocol.GossipRequest{Skip: i * protocol.MaxItems, Port: p.port}
+		var page protocol.GossipAnswer
+		if err := p.Call(ctx, protocol.PathGossip, request, &page); err != nil {
 			return err
 		}
-		if p.Status = gossip.Status; !f(&gossip) || len(gossip.Items) < protocol.MaxItems {
+
+		p.Status = page.Status
+		wantsMore := f(&page)
+		if !wantsMore || len(page.Items) < protocol.MaxItems {
 			break
 		}
 	}
@@ -136,82 +157,149 @@ func isSilent(address string) bool {
 // Pull looks for the servers at all known addresses, and adds their gossip. It returns the servers of the vault that
 // have answered. When a majority has answered, it does not wait for addresses that were silent in the last minute. So a
 // dead server delays a command only once.
-func (v *Vault) Pull(ctx context.Context, c Caller) map[protocol.ServerID]*Peer {
+func (v *Vault) Pull(ctx context.Context, caller Caller) map[protocol.ServerID]*Peer {
+	s := &serverSearch{
+		vault:      v,
+		caller:     caller,
+		peers:      make(map[protocol.ServerID]*Peer),
+		tried:      make(map[string]bool),
+		running:    make(map[string]bool),
+		results:    make(chan attempt),
+		discovered: make(chan []string, 1),
+	}
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type result struct {
-		*Peer
-		told []string
-		best string // the address to keep
-		err  error
+	s.run(ctx)
+
+	// Nothing may change the vault after Pull has returned.
+	cancel()
+	for range len(s.running) {
+		<-s.results
 	}
-	results, local := make(chan result), make(chan []string, 1)
-	running, tried := make(map[string]bool), make(map[string]bool)
-	try := func(addresses []string) {
-		for _, a := range addresses {
-			if tried[a] || len(tried) >= 10*protocol.MaxAddresses {
-				continue
-			}
-			tried[a], running[a] = true, true
-			go func() {
-				r := result{Peer: &Peer{Address: a, certificate: c.Certificate, port: c.Port, has: make(map[string]bool)}}
-				r.told, r.err = v.pull(ctx, r.Peer)
-				r.best = v.preferredAddress(ctx, *r.Peer, r.told)
-				results <- r
-			}()
-		}
-	}
-	defer func() { // so that nothing changes the vault after Pull has returned
-		cancel()
-		for range len(running) {
-			<-results
-		}
-	}()
-	peers := make(map[protocol.ServerID]*Peer)
-	best, _ := v.candidates(c.Keys)
-	try(best)
-	wider, wide, called, calling := time.After(headStart), false, false, false
+	return s.peers
+}
+
+// serverSearch is the state of one [Vault.Pull].
+type serverSearch struct {
+	vault  *Vault
+	caller Caller
+	peers  map[protocol.ServerID]*Peer // that have answered
+
+	tried   map[string]bool // addresses
+	running map[string]bool // addresses whose attempts have no result yet
+	results chan attempt
+	wide    bool // the search uses all known addresses, not only the best ones
+
+	broadcastSent bool
+	discovering   bool // the broadcast has no result yet
+	discovered    chan []string
+}
+
+// attempt is the result of gossip with one address.
+type attempt struct {
+	peer      *Peer
+	told      []string // the addresses that the server has named
+	preferred string   // the address to keep
+	err       error
+}
+
+// run returns when all servers have answered, or when waiting is not worth it.
+func (s *serverSearch) run(ctx context.Context) {
+	best, _ := s.vault.candidates(s.caller.Keys)
+	s.try(ctx, best)
+	headStartOver := time.After(headStart)
+
 	var giveUp <-chan time.Time
 	for {
-		missing, majority := v.missing(c, peers)
+		missing, majority := s.vault.missing(s.caller, s.peers)
 		if missing == 0 {
-			return peers
+			return
 		}
-		if wide = wide || len(running) == 0; wide {
-			_, all := v.candidates(c.Keys)
-			try(all)
-			if !called && slices.ContainsFunc(all, func(a string) bool { return ipOf(a).IsPrivate() }) {
-				called, calling = true, true
-				go func() { local <- discover(ctx) }()
-			}
+
+		// Each answer may name new addresses, so a wide search looks for them again.
+		if s.wide || len(s.running) == 0 {
+			s.widen(ctx)
 		}
-		waits := calling || !wide
-		for a := range running {
-			waits = waits || !majority || !isSilent(a)
-		}
+
 		switch {
-		case waits:
+		case s.worthWaiting(majority):
 			giveUp = nil
-		case len(running) == 0:
-			return peers
+		case len(s.running) == 0:
+			return
 		case giveUp == nil:
 			giveUp = time.After(headStart)
 		}
+
 		select {
-		case r := <-results:
-			delete(running, r.Address)
-			r.Address = r.best
-			if r.err == nil && peers[r.ID] == nil && r.ID != c.Self && v.recordAddress(r.Peer, r.told) {
-				peers[r.ID] = r.Peer
-			}
-		case found := <-local:
-			calling = false
-			try(found)
-		case <-wider:
-			wide = true
+		case result := <-s.results:
+			s.record(result)
+		case addresses := <-s.discovered:
+			s.discovering = false
+			s.try(ctx, addresses)
+		case <-headStartOver:
+			s.wide = true
 		case <-giveUp:
-			return peers
+			return
 		}
+	}
+}
+
+// try starts an attempt for each new address.
+func (s *serverSearch) try(ctx context.Context, addresses []string) {
+	for _, address := range addresses {
+		if s.tried[address] || len(s.tried) >= 10*protocol.MaxAddresses {
+			continue
+		}
+		s.tried[address] = true
+		s.running[address] = true
+
+		peer := &Peer{Address: address, certificate: s.caller.Certificate, port: s.caller.Port, has: make(map[string]bool)}
+		go func() {
+			told, err := s.vault.pull(ctx, peer)
+			preferred := s.vault.preferredAddress(ctx, *peer, told)
+			s.results <- attempt{peer: peer, told: told, preferred: preferred, err: err}
+		}()
+	}
+}
+
+// widen tries all known addresses. If one of them is in a home network, widen also asks there by broadcast, once.
+func (s *serverSearch) widen(ctx context.Context) {
+	s.wide = true
+	_, all := s.vault.candidates(s.caller.Keys)
+	s.try(ctx, all)
+
+	inHomeNetwork := func(address string) bool { return ipOf(address).IsPrivate() }
+	if !s.broadcastSent && slices.ContainsFunc(all, inHomeNetwork) {
+		s.broadcastSent = true
+		s.discovering = true
+		go func() { s.discovered <- discover(ctx) }()
+	}
+}
+
+// worthWaiting reports whether the search may still find a server. With a majority, it expects nothing from addresses
+// that were silent recently.
+func (s *serverSearch) worthWaiting(majority bool) bool {
+	if s.discovering || !s.wide {
+		return true
+	}
+	for address := range s.running {
+		if !majority || !isSilent(address) {
+			return true
+		}
+	}
+	return false
+}
+
+// record keeps the peer of an attempt, if it is a server of the vault that has not answered before.
+func (s *serverSearch) record(result attempt) {
+	peer := result.peer
+	delete(s.running, peer.Address)
+	if result.err != nil || s.peers[peer.ID] != nil || peer.ID == s.caller.Self {
+		return
+	}
+
+	peer.Address = result.preferred
+	if s.vault.recordAddress(peer, result.told) {
+		s.peers[peer.ID] = peer
 	}
 }
 
@@ -252,33 +340,42 @@ func (v *Vault) preferredAddress(ctx context.Context, p Peer, told []string) str
 func (v *Vault) isNewAddress(id protocol.ServerID, address string) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return slices.ContainsFunc(v.owners(id), func(key protocol.PublicKey) bool { return v.facts.Book.Reached[key] != address })
+	hasOtherAddress := func(owner protocol.PublicKey) bool { return v.facts.Book.Reached[owner] != address }
+	return slices.ContainsFunc(v.owners(id), hasOtherAddress)
 }
 
 // pull adds the gossip of one server, and returns its addresses.
 func (v *Vault) pull(ctx context.Context, p *Peer) (told []string, err error) {
-	err = p.ReadGossip(ctx, func(gossip *protocol.GossipAnswer) bool {
-		v.Add(time.Time{}, true, gossip.Items...) // the time does not matter for late items
-		for _, i := range gossip.Items {
-			p.has[itemID(i)] = true
+	err = p.ReadGossip(ctx, func(page *protocol.GossipAnswer) bool {
+		// The time does not matter for late items.
+		v.Add(time.Time{}, true, page.Items...)
+		p.markHas(page.Items)
+		told = page.Addresses
+
+		// The items are read before the sum, because other servers may add items meanwhile.
+		own := v.Items()
+		hasSameItems := page.Sum != [32]byte{} && page.Sum == v.Sum()
+		if hasSameItems {
+			p.markHas(own)
 		}
-		told = gossip.Addresses
-		own := v.Items() // before the sum, because other servers may add items meanwhile
-		if gossip.Sum == [32]byte{} || gossip.Sum != v.Sum() {
-			return true
-		}
-		for _, i := range own {
-			p.has[itemID(i)] = true
-		}
-		return false
+		return !hasSameItems
 	})
-	var slow net.Error
-	if errors.As(err, &slow) && slow.Timeout() && ctx.Err() == nil {
-		silent.LoadOrStore(p.Address, time.Now())
-	} else if err == nil {
+
+	netErr, isNetErr := errors.AsType[net.Error](err)
+	switch {
+	case err == nil:
 		silent.Delete(p.Address)
+	case isNetErr && netErr.Timeout() && ctx.Err() == nil:
+		silent.LoadOrStore(p.Address, time.Now())
 	}
 	return told, err
+}
+
+// markHas records that the server has these items.
+func (p *Peer) markHas(items []protocol.Item) {
+	for _, item := range items {
+		p.has[itemID(item)] = true
+	}
 }
 
 func itemID(i protocol.Item) string {
@@ -295,11 +392,12 @@ func (v *Vault) Sum() [32]byte {
 			ids = append(ids, itemID(i))
 		}
 	}
+
 	slices.Sort(ids)
 	return sha256.Sum256(append(protocol.Encode(present), strings.Join(ids, "")...))
 }
 
-// recordAddress notes the address of a server, and reports whether a friend has chosen this server.
+// recordAddress stores the address of a server, and reports whether a friend has chosen this server.
 func (v *Vault) recordAddress(p *Peer, told []string) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -315,18 +413,21 @@ func (v *Vault) recordAddress(p *Peer, told []string) bool {
 func (v *Vault) missing(c Caller, peers map[protocol.ServerID]*Peer) (n int, majority bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	lacks := func(key protocol.PublicKey) bool {
-		s := v.server(key)
-		return s == nil || peers[s.ID()] == nil && s.ID() != c.Self
+	isReached := func(owner protocol.PublicKey) bool {
+		server := v.server(owner)
+		return server != nil && (peers[server.ID()] != nil || server.ID() == c.Self)
 	}
-	for _, f := range v.membership().Friends {
-		if lacks(f.Key) {
+
+	friends := v.membership().Friends
+	for _, friend := range friends {
+		if !isReached(friend.Key) {
 			n++
 		}
 	}
-	majority = 2*n < len(v.membership().Friends)
+	majority = 2*n < len(friends)
+
 	for _, key := range c.Keys {
-		if v.server(key) != nil && lacks(key) {
+		if v.server(key) != nil && !isReached(key) {
 			n++
 		}
 	}
@@ -335,59 +436,101 @@ func (v *Vault) missing(c Caller, peers map[protocol.ServerID]*Peer) (n int, maj
 
 // Push sends each server the items that it lacks. It returns how many servers have got them all. A laptop passes its
 // owner key, which signs the requests. Then its own server also gets addresses.
-func (v *Vault) Push(ctx context.Context, peers map[protocol.ServerID]*Peer, owner ed25519.PrivateKey, addresses []string) (n int) {
-	ctx, cancel := context.WithTimeout(ctx, 6*Timeout) // a hostile server can lack everything, and answer slowly
+func (v *Vault) Push(
+	ctx context.Context, peers map[protocol.ServerID]*Peer, owner ed25519.PrivateKey, addresses []string,
+) (complete int) {
+	// A hostile server can lack everything, and answer slowly.
+	ctx, cancel := context.WithTimeout(ctx, 6*Timeout)
 	defer cancel()
-	items, errs := v.Items(), make(chan error)
-	var own protocol.ServerID
+
+	items := v.Items()
+	var ownServer protocol.ServerID
 	if owner != nil {
-		own, _ = v.Server(protocol.Public(owner))
+		ownServer, _ = v.Server(protocol.Public(owner))
 	}
-	for _, p := range peers {
+
+	errs := make(chan error)
+	for _, peer := range peers {
 		go func() {
-			lacks := slices.DeleteFunc(slices.Clone(items), func(i protocol.Item) bool {
-				return p.has[itemID(i)] || i.Membership != nil && i.Membership.Membership.Number <= p.Status.Membership
-			})
-			var err error
-			for more := len(lacks) > 0 || p.ID == own; more && err == nil; more = len(lacks) > 0 {
-				t := &protocol.GossipRequest{Items: lacks[:min(len(lacks), protocol.MaxItems)], Skip: math.MaxUint32, Port: p.port}
-				if lacks = lacks[len(t.Items):]; p.ID == own {
-					t.Addresses = addresses
-				}
-				if owner != nil {
-					t.Sign(owner, p.ID)
-				}
-				err = p.Call(ctx, protocol.PathGossip, t, new(protocol.GossipAnswer))
+			lacking := peer.lacking(items)
+			switch {
+			case peer.ID == ownServer:
+				errs <- peer.push(ctx, lacking, owner, addresses)
+			case len(lacking) > 0:
+				errs <- peer.push(ctx, lacking, owner, nil)
+			default:
+				errs <- nil
 			}
-			errs <- err
 		}()
 	}
+
 	for range peers {
 		if <-errs == nil {
-			n++
+			complete++
 		}
 	}
-	return n
+	return complete
+}
+
+// lacking returns the items that the server needs. It needs no membership that is older than its present one.
+func (p *Peer) lacking(items []protocol.Item) []protocol.Item {
+	return slices.DeleteFunc(slices.Clone(items), func(item protocol.Item) bool {
+		isOutdated := item.Membership != nil && item.Membership.Membership.Number <= p.Status.Membership
+		return isOutdated || p.has[itemID(item)]
+	})
+}
+
+// push sends items in as many requests as they need, but at least one. owner may be nil.
+func (p *Peer) push(ctx context.Context, items []protocol.Item, owner ed25519.PrivateKey, addresses []string) error {
+	for {
+		page := items[:min(len(items), protocol.MaxItems)]
+		request := &protocol.GossipRequest{Items: page, Skip: math.MaxUint32, Port: p.port, Addresses: addresses}
+		if owner != nil {
+			request.Sign(owner, p.ID)
+		}
+		if err := p.Call(ctx, protocol.PathGossip, request, new(protocol.GossipAnswer)); err != nil {
+			return err
+		}
+
+		items = items[len(page):]
+		if len(items) == 0 {
+			return nil
+		}
+	}
 }
 
 // HandleGossip handles a request to the server self. from is the caller's address, and caller the id of its TLS key, or
-// zero. Hear reports whether the server has learnt something, and whether the caller is the server of another friend.
-func (v *Vault) HandleGossip(now time.Time, t *protocol.GossipRequest, self, caller protocol.ServerID, from netip.Addr) (changed, member bool) {
-	sender := t.Sender(self)
-	changed = v.Add(now, v.Membership().Has(sender), t.Items[:min(len(t.Items), protocol.MaxItems)]...)
+// zero. It reports whether the vault has changed, and whether the caller is the server of another friend.
+func (v *Vault) HandleGossip(
+	now time.Time, request *protocol.GossipRequest, self, caller protocol.ServerID, from netip.Addr,
+) (changed, member bool) {
+	sender := request.Sender(self)
+	items := request.Items[:min(len(request.Items), protocol.MaxItems)]
+	changed = v.Add(now, v.Membership().Has(sender), items...)
+
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	b := &v.facts.Book
-	if typed := validAddresses(protocol.MaxAddresses, t.Addresses...); len(typed) > 0 && !slices.Equal(typed, b.Typed) && slices.Contains(v.owners(self), sender) {
-		b.Typed, changed = typed, true
+	book := &v.facts.Book
+
+	// Only the owner of this server can give it addresses.
+	typed := validAddresses(protocol.MaxAddresses, request.Addresses...)
+	areNew := len(typed) > 0 && !slices.Equal(typed, book.Typed)
+	if areNew && slices.Contains(v.owners(self), sender) {
+		book.Typed = typed
+		changed = true
 	}
-	if caller == self || t.Port == 0 {
+
+	// Another server shows from which address it calls.
+	if caller == self || request.Port == 0 {
 		return changed, false
 	}
-	for _, key := range v.owners(caller) {
-		address, friend := FormatAddress(from, t.Port), v.membership().Has(key)
-		changed, member = changed || friend && b.Seen[key] != address, member || friend
-		set(&b.Seen, key, address)
+	address := FormatAddress(from, request.Port)
+	for _, owner := range v.owners(caller) {
+		if v.membership().Has(owner) {
+			member = true
+			changed = changed || book.Seen[owner] != address
+		}
+		set(&book.Seen, owner, address)
 	}
 	return changed, member
 }

@@ -40,11 +40,13 @@ func (v *Vault) Name(key protocol.PublicKey) string {
 func (v *Vault) Spelling(name string) string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	for _, f := range v.membership().Friends {
 		if strings.EqualFold(f.Name, name) {
 			return f.Name
 		}
 	}
+
 	for _, i := range v.facts.Invitations {
 		if strings.EqualFold(i.Name, name) {
 			return i.Name
@@ -54,10 +56,10 @@ func (v *Vault) Spelling(name string) string {
 }
 
 // Users returns the keys that have used an invitation, and whether the invitation admits keys.
-func (v *Vault) Users(line protocol.PublicKey) (users []protocol.PublicKey, open bool) {
+func (v *Vault) Users(invitation protocol.PublicKey) (users []protocol.PublicKey, open bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	users, open = v.users[line]
+	users, open = v.users[invitation]
 	return slices.Clone(users), open
 }
 
@@ -104,10 +106,10 @@ func (v *Vault) Inviters(key protocol.PublicKey) []protocol.Friend {
 }
 
 // HasVote reports whether the friend who has made an invitation has voted for its only user.
-func (v *Vault) HasVote(line *protocol.Invitation) bool {
+func (v *Vault) HasVote(invitation *protocol.Invitation) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return v.votedFor(line) != protocol.PublicKey{}
+	return v.votedFor(invitation) != protocol.PublicKey{}
 }
 
 // Server returns the server that a key has chosen, or zero, and the number of this choice.
@@ -142,9 +144,15 @@ func (v *Vault) Members() []Member {
 }
 
 func (v *Vault) members() (all []Member) {
-	for _, f := range v.membership().Friends {
-		if s := v.server(f.Key); s != nil && !slices.ContainsFunc(all, func(m Member) bool { return m.Server == s.ID() }) {
-			all = append(all, Member{f, s.ID(), v.facts.Book.Reached[f.Key]})
+	for _, friend := range v.membership().Friends {
+		server := v.server(friend.Key)
+		if server == nil {
+			continue
+		}
+
+		id := server.ID()
+		if !slices.ContainsFunc(all, func(m Member) bool { return m.Server == id }) {
+			all = append(all, Member{Friend: friend, Server: id, Address: v.facts.Book.Reached[friend.Key]})
 		}
 	}
 	return all

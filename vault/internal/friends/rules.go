@@ -33,6 +33,7 @@ func maySign(next, present *protocol.Membership, wanted []protocol.Friend) bool 
 	return slices.Equal(next.Friends, wanted) && inRange(next, present)
 }
 
+// inRange reports whether the number of next is above the present one, by at most maxJump.
 func inRange(next, present *protocol.Membership) bool {
 	return next.Number > present.Number && next.Number-present.Number <= maxJump
 }
@@ -41,30 +42,46 @@ func inRange(next, present *protocol.Membership) bool {
 func (v *Vault) Vote(friend ed25519.PrivateKey) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	me := protocol.Public(friend)
-	for present := v.membership(); present.Has(me); present = v.membership() {
-		next := protocol.Membership{Vault: present.Vault, Number: present.Number + 1, Friends: v.wanted(me)}
-		if !next.Valid() || slices.Equal(next.Friends, present.Friends) {
-			return
-		}
-		for _, s := range v.facts.Proposed { // be above the earlier votes of this friend, so that they cannot undo the change
-			if signedBy(&s)(me) && !slices.Equal(s.Membership.Friends, next.Friends) {
-				next.Number = max(next.Number, min(s.Membership.Number+1, present.Number+maxJump))
-			}
-		}
-		memberships := []protocol.Membership{next}
-		for _, s := range v.facts.Proposed {
-			if s.Membership.Number > next.Number {
-				memberships = append(memberships, s.Membership)
-			}
-		}
-		for _, l := range memberships {
-			if v.membership() == present && maySign(&l, present, next.Friends) {
-				v.addMembership(&protocol.SignedMembership{Membership: l, Votes: []protocol.Signed{l.Vote(friend)}})
-			}
-		}
+
+	// If the vote puts a new membership into force, the friend may want to change that one, too.
+	for {
+		present := v.membership()
+		v.voteOnce(friend, present)
 		if v.membership() == present {
 			return
+		}
+	}
+}
+
+// voteOnce signs the membership that a friend wants instead of the present one. It also signs each proposal with the
+// same friends and a higher number, so that the votes come together.
+func (v *Vault) voteOnce(friend ed25519.PrivateKey, present *protocol.Membership) {
+	me := protocol.Public(friend)
+	if !present.Has(me) {
+		return
+	}
+	next := protocol.Membership{Vault: present.Vault, Number: present.Number + 1, Friends: v.wanted(me)}
+	if !next.Valid() || slices.Equal(next.Friends, present.Friends) {
+		return
+	}
+
+	// The number must be above the earlier votes of this friend, so that they cannot undo the change.
+	for _, proposed := range v.facts.Proposed {
+		if signedBy(&proposed)(me) && !slices.Equal(proposed.Membership.Friends, next.Friends) {
+			next.Number = max(next.Number, min(proposed.Membership.Number+1, present.Number+maxJump))
+		}
+	}
+
+	candidates := []protocol.Membership{next}
+	for _, proposed := range v.facts.Proposed {
+		if proposed.Membership.Number > next.Number {
+			candidates = append(candidates, proposed.Membership)
+		}
+	}
+	for _, candidate := range candidates {
+		if v.membership() == present && maySign(&candidate, present, next.Friends) {
+			vote := candidate.Vote(friend)
+			v.addMembership(&protocol.SignedMembership{Membership: candidate, Votes: []protocol.Signed{vote}})
 		}
 	}
 }
@@ -75,13 +92,16 @@ func (v *Vault) Vote(friend ed25519.PrivateKey) {
 // friend could agree to his guest, so that he wants another membership than the others.
 func (v *Vault) wanted(by protocol.PublicKey) []protocol.Friend {
 	present := v.membership()
-	all := slices.Clone(present.Friends)
-	var added []protocol.Friend
-	words := v.newestInvitations(by)
+	invitations := v.newestInvitations(by)
 	removed := func(f protocol.Friend) bool {
-		return slices.ContainsFunc(words, func(i *protocol.Invitation) bool { return i.IsRemoval() && i.Membership.KeyOf(i.Name) == f.Key })
+		return slices.ContainsFunc(invitations, func(i *protocol.Invitation) bool {
+			return i.IsRemoval() && i.Membership.KeyOf(i.Name) == f.Key
+		})
 	}
-	for _, i := range words {
+
+	kept := slices.Clone(present.Friends)
+	var added []protocol.Friend
+	for _, i := range invitations {
 		key := v.votedFor(i)
 		backers := slices.DeleteFunc(v.backers(i.Name, key), removed)
 		hasMajority := 2*len(backers) > len(present.Friends)
@@ -94,31 +114,38 @@ func (v *Vault) wanted(by protocol.PublicKey) []protocol.Friend {
 		if nameIsTaken && (nameHasChangedHands || changesNothing) {
 			continue
 		}
-		all = slices.DeleteFunc(all, func(f protocol.Friend) bool { return f.Name == i.Name })
+
+		kept = slices.DeleteFunc(kept, func(f protocol.Friend) bool { return f.Name == i.Name })
 		if joins && !slices.ContainsFunc(added, func(f protocol.Friend) bool { return f.Key == key }) {
 			added = append(added, protocol.Friend{Name: i.Name, Key: key})
 		}
 	}
-	if len(present.Friends) == 1 && len(all) == 1 && len(added) == 1 {
-		return all // wait for a third friend, because with two, no server may fail
+
+	// A single friend waits for two others, because with two friends, no server may fail.
+	if len(present.Friends) == 1 && len(kept) == 1 && len(added) == 1 {
+		return kept
 	}
-	all = append(all, added[:min(len(added), ppss.MaxNodes-len(all))]...)
+
+	room := ppss.MaxNodes - len(kept)
+	all := append(kept, added[:min(len(added), room)]...)
 	slices.SortFunc(all, func(a, b protocol.Friend) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }
 
 // newestInvitations returns the newest invitation or removal of a friend for each name, sorted by name.
 func (v *Vault) newestInvitations(by protocol.PublicKey) (newest []*protocol.Invitation) {
+	compareName := func(i *protocol.Invitation, name string) int { return strings.Compare(i.Name, name) }
 	for k := range v.facts.Invitations {
-		i := &v.facts.Invitations[k]
-		if i.Signed.By != by {
+		invitation := &v.facts.Invitations[k]
+		if invitation.Signed.By != by {
 			continue
 		}
-		at, found := slices.BinarySearchFunc(newest, i.Name, func(o *protocol.Invitation, name string) int { return strings.Compare(o.Name, name) })
+
+		at, found := slices.BinarySearchFunc(newest, invitation.Name, compareName)
 		if !found {
-			newest = slices.Insert(newest, at, i)
-		} else if i.Number > newest[at].Number {
-			newest[at] = i
+			newest = slices.Insert(newest, at, invitation)
+		} else if invitation.Number > newest[at].Number {
+			newest[at] = invitation
 		}
 	}
 	return newest

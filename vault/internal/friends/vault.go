@@ -28,12 +28,14 @@ type Vault struct {
 	mu    sync.Mutex
 	facts stored
 
-	// These follow from s.
-	roots map[protocol.PublicKey]protocol.PublicKey   // for each open invitation and admitted key: the invitation or friend that it comes from
-	users map[protocol.PublicKey][]protocol.PublicKey // for each invitation: the keys that have used it
+	// The maps below follow from facts. A root is the key of a friend, or of an open invitation. Each admitted key comes
+	// from one root, by a chain of admissions.
+	roots map[protocol.PublicKey]protocol.PublicKey   // of each root and each admitted key
+	users map[protocol.PublicKey][]protocol.PublicKey // for each open invitation: the keys that have used it
 	keys  map[protocol.PublicKey]int                  // for each root: how many admissions come from it
 }
 
+// stored contains the verified items and the addresses, as a machine stores them.
 type stored struct {
 	_           struct{}                    `cbor:",toarray"`
 	Memberships []protocol.SignedMembership // that were in force; the last one is the present membership
@@ -85,28 +87,35 @@ func (v *Vault) membership() *protocol.Membership {
 // rebuild drops the facts that do not count any more, after a new membership or a removal.
 func (v *Vault) rebuild() {
 	present := v.membership()
-	v.roots, v.users, v.keys = make(map[protocol.PublicKey]protocol.PublicKey), make(map[protocol.PublicKey][]protocol.PublicKey), make(map[protocol.PublicKey]int)
-	for _, f := range present.Friends {
-		v.roots[f.Key] = f.Key
+	facts := &v.facts
+	v.roots = make(map[protocol.PublicKey]protocol.PublicKey)
+	v.users = make(map[protocol.PublicKey][]protocol.PublicKey)
+	v.keys = make(map[protocol.PublicKey]int)
+	for _, friend := range present.Friends {
+		v.roots[friend.Key] = friend.Key
 	}
-	v.facts.Invitations = slices.DeleteFunc(v.facts.Invitations, func(i protocol.Invitation) bool { return !present.Has(i.Signed.By) })
-	for _, i := range v.facts.Invitations {
-		v.open(&i)
+
+	byFormerFriend := func(i protocol.Invitation) bool { return !present.Has(i.Signed.By) }
+	facts.Invitations = slices.DeleteFunc(facts.Invitations, byFormerFriend)
+	for _, invitation := range facts.Invitations {
+		v.open(&invitation)
 	}
-	admissions := v.facts.Admissions
-	v.facts.Admissions = nil
-	for _, a := range admissions {
-		if v.mayAdmit(&a) {
-			v.admit(&a)
+
+	admissions := facts.Admissions
+	facts.Admissions = nil
+	for _, admission := range admissions {
+		if v.mayAdmit(&admission) {
+			v.admit(&admission)
 		}
 	}
-	v.facts.Servers = slices.DeleteFunc(v.facts.Servers, func(s protocol.Server) bool { return !v.mayChoose(s.Signed.By) })
-	v.facts.Votes = slices.DeleteFunc(v.facts.Votes, func(vote protocol.Vote) bool { return !v.mayVote(&vote) })
+
+	facts.Servers = slices.DeleteFunc(facts.Servers, func(s protocol.Server) bool { return !v.mayChoose(s.Signed.By) })
+	facts.Votes = slices.DeleteFunc(facts.Votes, func(vote protocol.Vote) bool { return !v.mayVote(&vote) })
 }
 
 // Add verifies items, and keeps those that are new and count. It reports whether there were any.
 //
-// An admission does not say when it was signed. So Add accepts one for an invitation that has ended only if late is
+// An admission does not say when it was signed. So Add accepts one for an expired invitation only if late is
 // set: the items come from a friend or a server, who may have accepted it in time.
 func (v *Vault) Add(now time.Time, late bool, items ...protocol.Item) (changed bool) {
 	for _, item := range items {
@@ -143,55 +152,76 @@ func signedBy(s *protocol.SignedMembership) func(protocol.PublicKey) bool {
 }
 
 // addMembership adds the votes of present friends to those that this machine has for the same membership.
-func (v *Vault) addMembership(s *protocol.SignedMembership) bool {
+func (v *Vault) addMembership(signed *protocol.SignedMembership) bool {
 	present := v.membership()
-	if s.Membership.Vault != present.Vault || !inRange(&s.Membership, present) || !s.Membership.Valid() {
+	next := &signed.Membership
+	if next.Vault != present.Vault || !inRange(next, present) || !next.Valid() {
 		return false
 	}
-	sum := protocol.SignedMembership{Membership: s.Membership}
+
+	merged := protocol.SignedMembership{Membership: *next}
 	at := slices.IndexFunc(v.facts.Proposed, func(o protocol.SignedMembership) bool {
-		return o.Membership.Number == s.Membership.Number && slices.Equal(o.Membership.Friends, s.Membership.Friends)
+		return o.Membership.Number == next.Number && slices.Equal(o.Membership.Friends, next.Friends)
 	})
 	if at >= 0 {
-		sum.Votes = slices.Clone(v.facts.Proposed[at].Votes)
+		merged.Votes = slices.Clone(v.facts.Proposed[at].Votes)
 	}
-	before := len(sum.Votes)
-	for _, vote := range s.Votes {
-		if !present.Has(vote.By) || signedBy(&sum)(vote.By) {
+
+	known := len(merged.Votes)
+	for _, vote := range signed.Votes {
+		if !present.Has(vote.By) || signedBy(&merged)(vote.By) {
 			continue
 		}
-		if !s.Membership.Verify(vote) {
+		if !next.Verify(vote) {
 			return false
 		}
-		sum.Votes = append(sum.Votes, vote)
+		merged.Votes = append(merged.Votes, vote)
 	}
-	if len(sum.Votes) == before {
+	if len(merged.Votes) == known {
 		return false
 	}
-	if replaces(&sum.Membership, present, signedBy(&sum)) {
-		proposed := v.facts.Proposed
-		v.facts.Memberships, v.facts.Proposed = append(slices.Clip(v.facts.Memberships), sum), nil
-		v.rebuild()
-		for _, p := range proposed {
-			v.addMembership(&p)
-		}
+
+	if replaces(next, present, signedBy(&merged)) {
+		v.adopt(merged)
 		return true
 	}
 	if at >= 0 {
 		v.facts.Proposed = slices.Delete(v.facts.Proposed, at, at+1)
 	}
-	// Keep the highest votes of each friend. So nobody can displace the votes of another friend.
-	all, kept := append(v.facts.Proposed, sum), make(map[protocol.PublicKey]int)
-	slices.SortStableFunc(all, func(a, b protocol.SignedMembership) int { return cmp.Compare(b.Membership.Number, a.Membership.Number) })
-	v.facts.Proposed = slices.DeleteFunc(all, func(p protocol.SignedMembership) bool {
-		drop := true
-		for _, vote := range p.Votes {
-			kept[vote.By]++
-			drop = drop && kept[vote.By] > maxVotes
-		}
-		return drop
-	})
+	v.facts.Proposed = limitProposals(append(v.facts.Proposed, merged))
 	return true
+}
+
+// adopt puts a membership into force, and counts the votes for the other proposals again.
+func (v *Vault) adopt(next protocol.SignedMembership) {
+	proposals := v.facts.Proposed
+	v.facts.Proposed = nil
+	v.facts.Memberships = append(slices.Clip(v.facts.Memberships), next)
+	v.rebuild()
+
+	for _, proposed := range proposals {
+		v.addMembership(&proposed)
+	}
+}
+
+// limitProposals keeps the proposals with the highest votes of each friend. So nobody can displace the votes of another
+// friend.
+func limitProposals(all []protocol.SignedMembership) []protocol.SignedMembership {
+	slices.SortStableFunc(all, func(a, b protocol.SignedMembership) int {
+		return cmp.Compare(b.Membership.Number, a.Membership.Number)
+	})
+
+	votes := make(map[protocol.PublicKey]int)
+	return slices.DeleteFunc(all, func(proposed protocol.SignedMembership) bool {
+		keep := false
+		for _, vote := range proposed.Votes {
+			votes[vote.By]++
+			if votes[vote.By] <= maxVotes {
+				keep = true
+			}
+		}
+		return !keep
+	})
 }
 
 func (v *Vault) addInvitation(i *protocol.Invitation) bool {
@@ -213,8 +243,10 @@ func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 	if count >= limit || i.Membership.Vault != present.Vault || !present.Has(i.Signed.By) || !i.Verify() {
 		return false
 	}
+
 	v.facts.Invitations = append(v.facts.Invitations, *i)
-	if v.open(i); i.IsRemoval() {
+	v.open(i)
+	if i.IsRemoval() {
 		v.rebuild()
 	}
 	return true
@@ -222,20 +254,35 @@ func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 
 // open lets an invitation admit keys, unless its friend has removed the name since.
 func (v *Vault) open(i *protocol.Invitation) {
-	_, taken := v.roots[i.Key]
-	if !taken && !i.IsRemoval() && !slices.ContainsFunc(v.facts.Invitations, func(o protocol.Invitation) bool {
-		return o.IsRemoval() && o.Signed.By == i.Signed.By && o.Name == i.Name && o.Number > i.Number
-	}) {
-		v.roots[i.Key], v.users[i.Key] = i.Key, nil
+	_, keyIsTaken := v.roots[i.Key]
+	if keyIsTaken || i.IsRemoval() {
+		return
 	}
+
+	removesLater := func(o protocol.Invitation) bool {
+		return o.IsRemoval() && o.Signed.By == i.Signed.By && o.Name == i.Name && o.Number > i.Number
+	}
+	if slices.ContainsFunc(v.facts.Invitations, removesLater) {
+		return
+	}
+	v.roots[i.Key] = i.Key
+	v.users[i.Key] = nil
 }
 
 func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, late bool) bool {
-	_, line := v.users[a.Signed.By]
-	inTime := func(i protocol.Invitation) bool { return i.Key == a.Signed.By && now.Before(i.Expires()) }
-	if !v.mayAdmit(a) || line && !late && !slices.ContainsFunc(v.facts.Invitations, inTime) || !a.Verify(v.membership().Vault) {
+	if !v.mayAdmit(a) {
 		return false
 	}
+
+	_, byInvitation := v.users[a.Signed.By]
+	inTime := func(i protocol.Invitation) bool { return i.Key == a.Signed.By && now.Before(i.Expires()) }
+	if byInvitation && !late && !slices.ContainsFunc(v.facts.Invitations, inTime) {
+		return false
+	}
+	if !a.Verify(v.membership().Vault) {
+		return false
+	}
+
 	v.admit(a)
 	return true
 }
@@ -251,7 +298,8 @@ func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 	if !known || v.keys[root] >= limit || a.Owner == (protocol.PublicKey{}) {
 		return false
 	}
-	if users, line := v.users[a.Signed.By]; line {
+
+	if users, byInvitation := v.users[a.Signed.By]; byInvitation {
 		return len(users) < 2 && !slices.Contains(users, a.Owner)
 	}
 	_, admitted := v.roots[a.Owner]
@@ -262,7 +310,8 @@ func (v *Vault) admit(a *protocol.Admission) {
 	root := v.roots[a.Signed.By]
 	v.facts.Admissions = append(v.facts.Admissions, *a)
 	v.keys[root]++
-	if users, line := v.users[a.Signed.By]; line {
+
+	if users, byInvitation := v.users[a.Signed.By]; byInvitation {
 		v.users[a.Signed.By] = append(users, a.Owner)
 	}
 	if _, admitted := v.roots[a.Owner]; !admitted {
@@ -271,24 +320,25 @@ func (v *Vault) admit(a *protocol.Admission) {
 }
 
 func (v *Vault) addVote(vote *protocol.Vote) bool {
-	if v.hasVote(vote.Signed.By, vote.InvitationKey, vote.Friend) || !v.mayVote(vote) || !vote.Verify(v.membership().Vault) {
+	isKnown := v.hasVote(vote.Signed.By, vote.InvitationKey, vote.Friend)
+	if isKnown || !v.mayVote(vote) || !vote.Verify(v.membership().Vault) {
 		return false
 	}
 	v.facts.Votes = append(v.facts.Votes, *vote)
 	return true
 }
 
-func (v *Vault) hasVote(by, line, user protocol.PublicKey) bool {
+func (v *Vault) hasVote(by, invitationKey, user protocol.PublicKey) bool {
 	return slices.ContainsFunc(v.facts.Votes, func(vote protocol.Vote) bool {
-		return vote.Signed.By == by && vote.InvitationKey == line && vote.Friend == user
+		return vote.Signed.By == by && vote.InvitationKey == invitationKey && vote.Friend == user
 	})
 }
 
 // mayVote reports whether a vote is for a user of one of its signer's invitations. So an invitation has two votes at
 // most.
 func (v *Vault) mayVote(vote *protocol.Vote) bool {
-	ownInvitation := func(i protocol.Invitation) bool { return i.Key == vote.InvitationKey && i.Signed.By == vote.Signed.By }
-	return slices.Contains(v.users[vote.InvitationKey], vote.Friend) && slices.ContainsFunc(v.facts.Invitations, ownInvitation)
+	isOwn := func(i protocol.Invitation) bool { return i.Key == vote.InvitationKey && i.Signed.By == vote.Signed.By }
+	return slices.Contains(v.users[vote.InvitationKey], vote.Friend) && slices.ContainsFunc(v.facts.Invitations, isOwn)
 }
 
 // mayChoose reports whether a key may choose a server: it is in the membership, or has used an invitation.
@@ -300,10 +350,12 @@ func (v *Vault) name(key protocol.PublicKey) (name string) {
 	if i := v.membership().Index(key); i >= 0 {
 		return v.membership().Friends[i].Name
 	}
+
 	var newest uint64
 	for _, i := range v.facts.Invitations {
 		if i.Number >= newest && slices.Contains(v.users[i.Key], key) {
-			name, newest = i.Name, i.Number
+			name = i.Name
+			newest = i.Number
 		}
 	}
 	return name
@@ -311,12 +363,13 @@ func (v *Vault) name(key protocol.PublicKey) (name string) {
 
 func (v *Vault) addServer(s *protocol.Server) bool {
 	old := v.server(s.Signed.By)
-	if old != nil && cmp.Or(cmp.Compare(s.Number, old.Number), slices.Compare(s.Confirmation.Info, old.Confirmation.Info)) <= 0 {
-		return false // all machines choose the same one of two servers with one number
+	if old != nil && !supersedes(s, old) {
+		return false
 	}
 	if !v.mayChoose(s.Signed.By) || !s.Verify(v.membership().Vault) {
 		return false
 	}
+
 	if old != nil {
 		*old = *s
 	} else {
@@ -325,17 +378,29 @@ func (v *Vault) addServer(s *protocol.Server) bool {
 	return true
 }
 
-func (v *Vault) server(owner protocol.PublicKey) *protocol.Server {
-	if i := slices.IndexFunc(v.facts.Servers, func(s protocol.Server) bool { return s.Signed.By == owner }); i >= 0 {
-		return &v.facts.Servers[i]
+// supersedes reports whether a choice of a server replaces an old one. With equal numbers, the keys decide, so that all
+// machines choose the same server.
+func supersedes(next, old *protocol.Server) bool {
+	if next.Number != old.Number {
+		return next.Number > old.Number
 	}
-	return nil
+	return slices.Compare(next.Confirmation.Info, old.Confirmation.Info) > 0
+}
+
+// server returns the present choice of an owner key, or nil.
+func (v *Vault) server(owner protocol.PublicKey) *protocol.Server {
+	i := slices.IndexFunc(v.facts.Servers, func(s protocol.Server) bool { return s.Signed.By == owner })
+	if i < 0 {
+		return nil
+	}
+	return &v.facts.Servers[i]
 }
 
 // Items returns all facts, in an order in which [Vault.Add] accepts them.
 func (v *Vault) Items() (all []protocol.Item) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+
 	for _, s := range slices.Concat(v.facts.Memberships, v.facts.Proposed) {
 		all = append(all, protocol.Item{Membership: &s})
 	}
