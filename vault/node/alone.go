@@ -26,8 +26,9 @@ type alone struct {
 
 // budgetID names the guesses that share one budget.
 type budgetID struct {
-	account     protocol.AccountID
-	card, reset uint64
+	account protocol.AccountID
+	card    uint64
+	reset   uint64
 }
 
 // countAlone counts a guess that the log has not ordered, or refuses it with [protocol.Slow]. entry is the entry of the
@@ -46,12 +47,12 @@ func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
 	}
 
 	now := n.config.Now()
-	key := budgetID{g.Account, g.At[protocol.KindCard], g.At[protocol.KindReset]}
-	if wait := n.alone.wait(key, len(before.Guesses) > 0, now); wait > 0 {
+	budget := budgetID{g.Account, g.At[protocol.KindCard], g.At[protocol.KindReset]}
+	if wait := n.alone.wait(budget, len(before.Guesses) > 0, now); wait > 0 {
 		return &protocol.Refusal{Reason: protocol.Slow, Seconds: uint32(wait/time.Second) + 1}
 	}
 
-	n.alone.counted[key] = now
+	n.alone.counted[budget] = now
 	if err := n.apply([][]byte{entry}); err != nil {
 		return err
 	}
@@ -62,8 +63,8 @@ func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
 // proposeCounted. It replaces the last proposal for the account, because a blocked log would collect thousands. The
 // caller holds the lock.
 func (n *Node) proposeCountedAlone(account protocol.AccountID) error {
-	l := n.log.Load()
-	if l == nil {
+	log := n.log.Load()
+	if log == nil {
 		return nil
 	}
 	counted, err := n.ledger.Parts(account, protocol.KindCard, protocol.KindReset)
@@ -76,18 +77,18 @@ func (n *Node) proposeCountedAlone(account protocol.AccountID) error {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	n.alone.proposals[account] = cancel
-	go l.Propose(ctx, protocol.Encode(counted))
+	go log.Propose(ctx, protocol.Encode(counted))
 	return nil
 }
 
-// wait returns how long the server must wait before it counts a guess of this reset alone. guessed means that the
-// reset has guesses already. The caller holds the lock.
-func (a *alone) wait(key budgetID, guessed bool, now time.Time) time.Duration {
+// wait returns how long the server must wait before it counts a guess of this budget alone. guessed means that the
+// budget has guesses already. The caller holds the lock.
+func (a *alone) wait(budget budgetID, guessed bool, now time.Time) time.Duration {
 	// These times have readings of the monotonic clock, so setting the date gives no guess.
 	left := func(since time.Time) time.Duration { return max(0, aloneEvery-now.Sub(since)) }
 	maps.DeleteFunc(a.counted, func(_ budgetID, at time.Time) bool { return left(at) == 0 })
 
-	if at, ok := a.counted[key]; ok {
+	if at, ok := a.counted[budget]; ok {
 		return left(at)
 	}
 

@@ -6,8 +6,8 @@ import (
 	"coffer/vault/internal/friends"
 )
 
-// AnswerDiscovery answers machines that look for servers in the home network, until conn is closed. conn must have the same
-// port as the server.
+// AnswerDiscovery answers machines that look for servers in the home network, until conn is closed. conn must have the
+// same port as the server.
 func AnswerDiscovery(conn net.PacketConn) {
 	b := make([]byte, len(friends.DiscoveryRequest)+1)
 	for {

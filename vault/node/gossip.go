@@ -24,31 +24,35 @@ const gossipEvery = time.Minute
 
 func (n *Node) gossipFile() string { return filepath.Join(n.config.Dir, "gossip") }
 
+// load reads the gossip from its file. A server that was never paired has none.
 func (n *Node) load() error {
-	b, err := os.ReadFile(n.gossipFile())
+	content, err := os.ReadFile(n.gossipFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
-	}
-	v := new(friends.Vault)
-	if err == nil {
-		err = v.UnmarshalBinary(b)
 	}
 	if err != nil {
 		return fmt.Errorf("reading %s: %w", n.gossipFile(), err)
 	}
-	n.vault.Store(v)
+
+	vault := new(friends.Vault)
+	if err := vault.UnmarshalBinary(content); err != nil {
+		return fmt.Errorf("reading %s: %w", n.gossipFile(), err)
+	}
+	n.vault.Store(vault)
 	return nil
 }
 
-// save writes the gossip if they have changed. They are in force even if it fails, so that a full disk cannot delay the
+// save writes the gossip if it has changed. It is in force even if it fails, so that a full disk cannot delay the
 // removal of a friend. The next exchange tries again.
 func (n *Node) save(v *friends.Vault) error {
 	n.saving.Lock()
 	defer n.saving.Unlock()
+
 	b, _ := v.MarshalBinary()
 	if old, err := os.ReadFile(n.gossipFile()); err == nil && bytes.Equal(old, b) {
 		return nil
 	}
+
 	err := durable.WriteFile(n.gossipFile(), b, 0o600)
 	if err != nil {
 		n.config.Log.Warn("saving the list of friends", zap.Error(err))
@@ -71,52 +75,74 @@ func (n *Node) wakeUp() {
 // runGossip gets gossip and addresses from the other servers, and sends them what they lack, until ctx is done.
 func (n *Node) runGossip(ctx context.Context) {
 	for {
-		wait, pages := gossipEvery, 1
-		if v := n.vault.Load(); v != nil {
-			peers := v.Pull(ctx, friends.Caller{Certificate: &n.config.Certificate, Self: n.id, Port: n.port()})
-			n.save(v)
-			v.Push(ctx, peers, nil, nil)
-			pages += len(v.Items()) / protocol.MaxItems
-			s := n.Status()
-			if len(peers) == 0 || s.Owner == "" {
-				n.lastCalled.Store(time.Now().Unix())
-			}
-			if s.Owner != "" && !s.Leader {
-				wait /= 20
-			}
-		}
+		wait, pages := n.gossipOnce(ctx)
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(wait):
 		case <-n.wake:
-			sleep(ctx, time.Duration(pages)*pollEvery) // an exchange reads all pages, and a hostile friend can send gossip without end
+			// An exchange reads all pages, and a hostile friend can send gossip without end.
+			sleep(ctx, time.Duration(pages)*pollEvery)
 		}
 	}
 }
 
+// gossipOnce exchanges gossip with the other servers. It returns how long to wait for the next exchange, and how many
+// pages the items fill.
+func (n *Node) gossipOnce(ctx context.Context) (wait time.Duration, pages int) {
+	vault := n.vault.Load()
+	if vault == nil {
+		return gossipEvery, 1
+	}
+
+	peers := vault.Pull(ctx, friends.Caller{Certificate: &n.config.Certificate, Self: n.id, Port: n.port()})
+	n.save(vault)
+	vault.Push(ctx, peers, nil, nil)
+	pages = 1 + len(vault.Items())/protocol.MaxItems
+
+	status := n.Status()
+	isMember := status.Owner != ""
+	expectsCalls := isMember && len(peers) > 0
+	if !expectsCalls {
+		n.lastCalled.Store(time.Now().Unix())
+	}
+
+	// Without a leader, the addresses of the other servers may be outdated.
+	if isMember && !status.Leader {
+		return gossipEvery / 20, pages
+	}
+	return gossipEvery, pages
+}
+
 // gossip answers laptops and other servers.
-func (n *Node) gossip(r *http.Request, t *protocol.GossipRequest) (*protocol.GossipAnswer, error) {
-	v := n.vault.Load()
-	if v == nil {
+func (n *Node) gossip(r *http.Request, request *protocol.GossipRequest) (*protocol.GossipAnswer, error) {
+	vault := n.vault.Load()
+	if vault == nil {
 		return nil, &protocol.Refusal{Reason: protocol.Unknown}
 	}
+
 	from, _ := netip.ParseAddrPort(r.RemoteAddr)
-	changed, member := v.HandleGossip(n.config.Now(), t, n.id, protocol.PeerID(r.TLS), from.Addr())
+	changed, member := vault.HandleGossip(n.config.Now(), request, n.id, protocol.PeerID(r.TLS), from.Addr())
 	if member {
 		n.lastCalled.Store(time.Now().Unix())
 	}
 	if changed {
-		n.save(v)
+		n.save(vault)
 		n.wakeUp()
 	}
-	items := v.Items()
-	items = items[min(uint32(len(items)), t.Skip):]
-	gossip := &protocol.GossipAnswer{Addresses: v.Addresses(n.address()), Status: n.Status().Status}
-	if gossip.Items = items[:min(len(items), protocol.MaxItems)]; t.Skip == 0 && len(items) > protocol.MaxItems {
-		gossip.Sum = v.Sum()
+
+	items := vault.Items()
+	items = items[min(uint32(len(items)), request.Skip):]
+	answer := &protocol.GossipAnswer{
+		Items:     items[:min(len(items), protocol.MaxItems)],
+		Addresses: vault.Addresses(n.address()),
+		Status:    n.Status().Status,
 	}
-	return gossip, nil
+	isFirstOfSeveralPages := request.Skip == 0 && len(items) > protocol.MaxItems
+	if isFirstOfSeveralPages {
+		answer.Sum = vault.Sum()
+	}
+	return answer, nil
 }
 
 func (n *Node) port() uint16 { return n.config.Listener.Addr().(*net.TCPAddr).AddrPort().Port() }
@@ -126,13 +152,21 @@ func (n *Node) address() string {
 	if n.config.Address != "" {
 		return n.config.Address
 	}
+
 	ip := n.config.Listener.Addr().(*net.TCPAddr).AddrPort().Addr()
 	if ip.IsUnspecified() {
-		ip = netip.AddrFrom4([4]byte{127, 0, 0, 1})
-		if conn, err := net.Dial("udp", "192.0.2.1:9"); err == nil { // sends nothing; the system only chooses a route
-			ip = conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr()
-			conn.Close()
-		}
+		ip = outgoingIP()
 	}
 	return friends.FormatAddress(ip, n.port())
+}
+
+// outgoingIP returns the address from which this machine would reach the internet, or the loopback address.
+func outgoingIP() netip.Addr {
+	// This sends nothing. The system only chooses a route.
+	conn, err := net.Dial("udp", "192.0.2.1:9")
+	if err != nil {
+		return netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	}
+	defer conn.Close()
+	return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr()
 }

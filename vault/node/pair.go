@@ -24,51 +24,78 @@ const (
 	usedTime    = 10 * time.Minute // how long a used code works, so that a laptop can repeat an interrupted pairing
 )
 
-// Pair returns a new invitation for pairing, valid for a day. The invitation before stops working.
+// Pair returns a new pairing code with the address of this server. It is valid for a day, and replaces the last one.
 func (n *Node) Pair() protocol.Access {
 	p := &n.pairing
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.code, p.until = protocol.NewCode(), n.config.Now().Add(pairingTime)
+	p.code = protocol.NewCode()
+	p.until = n.config.Now().Add(pairingTime)
 	return protocol.Access{Address: n.address(), Code: p.code}
 }
 
-// pair answers a client that knows the code, and proves that this server knows it, too. A server never leaves its
-// vault, and takes memberships on trust only once.
-func (n *Node) pair(_ *http.Request, q *protocol.Pair) (*protocol.Paired, error) {
-	refused := &protocol.Refusal{Reason: protocol.Malformed}
+// pair answers a client that knows the code, and proves that this server knows it, too. If the client sends
+// memberships, the server joins their vault, and confirms its owner.
+func (n *Node) pair(_ *http.Request, request *protocol.Pair) (*protocol.Paired, error) {
 	p := &n.pairing
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
+	// Tries need no limit, because a code has 75 random bits.
 	want := protocol.PairingProof(p.code, n.id, false)
-	if n.config.Now().After(p.until) || !hmac.Equal(want[:], q.Proof[:]) { // tries need no limit, because a code has 75 random bits
-		return nil, refused
+	if n.config.Now().After(p.until) || !hmac.Equal(want[:], request.Proof[:]) {
+		return nil, &protocol.Refusal{Reason: protocol.Malformed}
 	}
+
 	answer := &protocol.Paired{Proof: protocol.PairingProof(p.code, n.id, true), Name: n.config.Name}
-	v := n.vault.Load()
-	if v != nil {
-		answer.Vault = v.Membership().Vault
-	}
-	if len(q.Memberships) == 0 {
+	if len(request.Memberships) == 0 {
+		if vault := n.vault.Load(); vault != nil {
+			answer.Vault = vault.Membership().Vault
+		}
 		return answer, nil
 	}
-	offered, err := friends.New(q.Memberships...)
-	if err != nil || v != nil && offered.Membership().Vault != answer.Vault {
-		return nil, refused
-	}
-	if v == nil {
-		v = offered
-	}
-	v.AddAddresses(q.Addresses...)
-	if err := n.save(v); err != nil {
+
+	vault, err := n.join(request)
+	if err != nil {
 		return nil, err
 	}
-	n.vault.Store(v)
-	n.wakeUp()
 	if soon := n.config.Now().Add(usedTime); soon.Before(p.until) {
 		p.until = soon
 	}
-	answer.Vault, answer.Confirmation.Info = v.Membership().Vault, n.config.Certificate.Leaf.RawSubjectPublicKeyInfo
-	answer.Confirmation.Sig, err = n.config.Certificate.PrivateKey.(crypto.Signer).Sign(rand.Reader, protocol.ConfirmationHash(answer.Vault, q.Owner), crypto.SHA256)
+
+	answer.Vault = vault.Membership().Vault
+	answer.Confirmation, err = n.confirm(answer.Vault, request.Owner)
 	return answer, err
+}
+
+// join makes the vault of a request the vault of this server. A server never leaves its vault, and takes memberships on
+// trust only once. The caller holds the lock of the pairing.
+func (n *Node) join(request *protocol.Pair) (*friends.Vault, error) {
+	offered, err := friends.New(request.Memberships...)
+	if err != nil {
+		return nil, &protocol.Refusal{Reason: protocol.Malformed}
+	}
+	vault := n.vault.Load()
+	if vault == nil {
+		vault = offered
+	}
+	if vault.Membership().Vault != offered.Membership().Vault {
+		return nil, &protocol.Refusal{Reason: protocol.Malformed}
+	}
+
+	vault.AddAddresses(request.Addresses...)
+	if err := n.save(vault); err != nil {
+		return nil, err
+	}
+	n.vault.Store(vault)
+	n.wakeUp()
+	return vault, nil
+}
+
+// confirm signs the vault and the owner of this server with the TLS key.
+func (n *Node) confirm(vault protocol.VaultID, owner protocol.PublicKey) (protocol.Confirmation, error) {
+	certificate := &n.config.Certificate
+	signer := certificate.PrivateKey.(crypto.Signer)
+	signature, err := signer.Sign(rand.Reader, protocol.ConfirmationHash(vault, owner), crypto.SHA256)
+	return protocol.Confirmation{Info: certificate.Leaf.RawSubjectPublicKeyInfo, Sig: signature}, err
 }
