@@ -26,13 +26,16 @@ func (s nameSet) has(n pack.Name) bool {
 func (s *Store) MarkRemoved(names []pack.Name) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	fresh := slices.DeleteFunc(slices.Clone(names), s.removed.has)
 	if len(fresh) == 0 {
 		return
 	}
+
 	all := slices.Concat(s.removed, fresh)
 	slices.SortFunc(all, pack.Name.Compare)
 	s.removed = slices.Compact(all)
+
 	for _, name := range fresh {
 		if n, ok := s.table.Number(name); ok {
 			s.setState(n, s.table.State(n) != table.Lost)
@@ -40,7 +43,8 @@ func (s *Store) MarkRemoved(names []pack.Name) {
 	}
 }
 
-// MarkLost notes that a pack is missing or damaged. From now on, writers store its chunks again, and readers try it last.
+// MarkLost notes that a pack is missing or damaged. From now on, writers store its chunks again, and readers try it
+// last.
 func (s *Store) MarkLost(name pack.Name) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -50,12 +54,12 @@ func (s *Store) MarkLost(name pack.Name) {
 	}
 }
 
-// AddUnindexed adds a pack that no index object describes, so that its chunks can be read. If a writer needs one of these
-// chunks, it stores the chunk again.
-func (s *Store) AddUnindexed(rec *pack.Manifest) {
+// AddUnindexed adds a pack that no index object describes, so that its chunks can be read. If a writer needs one of
+// these chunks, it stores the chunk again.
+func (s *Store) AddUnindexed(manifest *pack.Manifest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.table.Add(rec, table.Lost)
+	s.table.Add(manifest, table.Lost)
 }
 
 // Removed reports whether a tombstone names this pack or snapshot.
@@ -77,34 +81,35 @@ type written struct {
 func (s *Store) Confirm(ctx context.Context) error {
 	s.confirming.Lock()
 	defer s.confirming.Unlock()
+
 	s.mu.RLock()
 	todo := s.written
 	s.mu.RUnlock()
+
 	lost := make([]bool, len(todo))
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(Fetchers)
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(Fetchers)
 	for i, w := range todo {
-		g.Go(func() error {
-			info, err := s.backend.Head(gctx, w.object)
-			lost[i] = errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) || (err == nil && info.Size != w.size)
-			if err != nil && !lost[i] {
-				return fmt.Errorf("confirming %s: %w", w.object, err)
-			}
-			return nil
+		group.Go(func() (err error) {
+			lost[i], err = s.isLost(groupCtx, w)
+			return err
 		})
 	}
-	if err := g.Wait(); err != nil {
+	if err := group.Wait(); err != nil {
 		return err
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.written = slices.Clone(s.written[len(todo):])
 	if !slices.Contains(lost, true) {
 		return nil
 	}
+
 	for i, w := range todo {
+		isPack := w.object == PackName(w.name)
 		switch {
-		case lost[i] && w.object == PackName(w.name):
+		case lost[i] && isPack:
 			s.lost[w.name] = true
 		case lost[i]:
 			delete(s.covered, w.name)
@@ -112,4 +117,16 @@ func (s *Store) Confirm(ctx context.Context) error {
 	}
 	s.updateStates()
 	return nil
+}
+
+// isLost reports whether an object is missing or damaged in the backend, or has another size than was written.
+func (s *Store) isLost(ctx context.Context, w written) (bool, error) {
+	info, err := s.backend.Head(ctx, w.object)
+	if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
+		return true, nil
+	}
+	if err != nil {
+		return false, fmt.Errorf("confirming %s: %w", w.object, err)
+	}
+	return info.Size != w.size, nil
 }

@@ -36,6 +36,7 @@ func encodeDoc(payload []byte) []byte {
 	z := pack.GetCompressor()
 	defer z.Put()
 	stored, compressed := z.Compress(payload)
+
 	b := make([]byte, docHead, pack.Padded(max(docMin, docHead+len(stored))))
 	b[0] = docVersion
 	if compressed {
@@ -43,9 +44,12 @@ func encodeDoc(payload []byte) []byte {
 	}
 	binary.LittleEndian.PutUint32(b[2:], uint32(len(stored)))
 	binary.LittleEndian.PutUint32(b[6:], uint32(len(payload)))
+
+	// The rest of the capacity is the padding.
 	return append(b, stored...)[:cap(b)]
 }
 
+// decodeDoc checks the header and the padding, and returns the payload.
 func decodeDoc(b []byte) ([]byte, error) {
 	if len(b) < docHead {
 		return nil, fmt.Errorf("document of %d bytes: %w", len(b), report.ErrCorrupt)
@@ -53,24 +57,31 @@ func decodeDoc(b []byte) ([]byte, error) {
 	if b[0] != docVersion {
 		return nil, fmt.Errorf("document version %d: %w", b[0], report.ErrVersion)
 	}
-	stored, plain := int(binary.LittleEndian.Uint32(b[2:])), int(binary.LittleEndian.Uint32(b[6:]))
-	if stored > len(b)-docHead || plain > pack.MaxPlain || b[1] > 1 || b[1] == 0 && plain != stored {
+
+	compression := b[1]
+	stored := int(binary.LittleEndian.Uint32(b[2:]))
+	plain := int(binary.LittleEndian.Uint32(b[6:]))
+	tooLong := stored > len(b)-docHead || plain > pack.MaxPlain
+	if tooLong || compression > 1 || (compression == 0 && plain != stored) {
 		return nil, fmt.Errorf("document lengths: %w", report.ErrCorrupt)
 	}
-	body, rest := b[docHead:docHead+stored], b[docHead+stored:]
-	for _, x := range rest {
+
+	body := b[docHead : docHead+stored]
+	padding := b[docHead+stored:]
+	for _, x := range padding {
 		if x != 0 {
 			return nil, fmt.Errorf("document padding: %w", report.ErrCorrupt)
 		}
 	}
-	if b[1] == 0 {
+
+	if compression == 0 {
 		return body, nil
 	}
-	out, err := pack.Decompress(nil, body, plain)
+	payload, err := pack.Decompress(nil, body, plain)
 	if err != nil {
 		return nil, fmt.Errorf("document: %w: %w", report.ErrCorrupt, err)
 	}
-	return out, nil
+	return payload, nil
 }
 
 // SealDoc makes a sealed document for folder dir, and chooses its name.
@@ -92,6 +103,7 @@ func (s *Store) PutSealed(ctx context.Context, name string, sealed []byte) error
 	if _, err := s.OpenDoc(name, sealed); err != nil {
 		return fmt.Errorf("writing %d bytes that a reader would refuse: %v", len(sealed), err)
 	}
+
 	o := upstream.PutOptions{Reserve: strings.HasPrefix(name, TombstoneDir)}
 	done := s.noteWriting(name, sealed)
 	if _, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
@@ -103,34 +115,43 @@ func (s *Store) PutSealed(ctx context.Context, name string, sealed []byte) error
 
 // GetDoc fetches and opens a document. If the document is damaged, GetDoc fetches it once more.
 func (s *Store) GetDoc(ctx context.Context, name string) (payload, sealed []byte, err error) {
-	for range 2 {
-		if sealed, err = s.Fetch(ctx, name); err == nil {
-			payload, err = s.OpenDoc(name, sealed)
-		}
-		if !errors.Is(err, report.ErrCorrupt) {
-			break
-		}
+	payload, sealed, err = s.getDocOnce(ctx, name)
+	if errors.Is(err, report.ErrCorrupt) {
+		payload, sealed, err = s.getDocOnce(ctx, name)
 	}
+
 	if s.isBroken(name, err) {
 		return nil, nil, fmt.Errorf("%v: %w", err, ErrBroken)
 	}
 	return payload, sealed, err
 }
 
+func (s *Store) getDocOnce(ctx context.Context, name string) (payload, sealed []byte, err error) {
+	sealed, err = s.Fetch(ctx, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	payload, err = s.OpenDoc(name, sealed)
+	return payload, sealed, err
+}
+
 // CachedDoc is like GetDoc, but uses the cache if possible, and adds the document to it.
 func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte, error) {
-	name, kind := dir+n.String(), path.Base(dir)
+	name := dir + n.String()
+	kind := path.Base(dir)
 	if sealed, ok := s.GetCached(kind, n); ok {
 		if payload, err := s.OpenDoc(name, sealed); err == nil {
 			return payload, nil
 		}
 	}
+
 	payload, sealed, err := s.GetDoc(ctx, name)
 	if err == nil {
 		s.PutCached(kind, n, sealed)
 	}
 
-	// A cut may have interrupted this machine's write. No backup may rely on such an index object before it is mended.
+	// A power cut may have interrupted this machine's write. No backup may rely on such an index object before it is
+	// repaired.
 	if errors.Is(err, report.ErrCorrupt) && dir != IndexDir {
 		if own := s.IntactCopy(dir, n); own != nil {
 			return s.OpenDoc(name, own)
@@ -142,13 +163,14 @@ func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte,
 // OpenDoc opens a sealed document.
 func (s *Store) OpenDoc(name string, sealed []byte) ([]byte, error) {
 	plain, err := s.keys.Open(name, sealed)
-	if err == nil {
-		plain, err = decodeDoc(plain)
-	}
 	if err != nil {
 		return nil, Damaged(name, err)
 	}
-	return plain, nil
+	payload, err := decodeDoc(plain)
+	if err != nil {
+		return nil, Damaged(name, err)
+	}
+	return payload, nil
 }
 
 // Fetch reads a whole small object.
@@ -161,6 +183,7 @@ func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
 	if info.Size > docMax {
 		return nil, fmt.Errorf("reading %s: %d bytes: %w", name, info.Size, report.ErrCorrupt)
 	}
+
 	var b bytes.Buffer
 	b.Grow(int(min(max(info.Size, 0), 1<<20)) + bytes.MinRead)
 	if _, err := io.Copy(&b, io.LimitReader(body, docMax+1)); err != nil {
@@ -173,18 +196,20 @@ func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
 }
 
 // Damaged adds the name of the unreadable object to err. If err comes from package seal, upstream or pack, it also
-// wraps the matching error of this package, such as ErrCorrupt.
+// wraps the matching error of package report, such as ErrCorrupt.
 func Damaged(name string, err error) error {
 	switch {
 	case errors.Is(err, report.ErrCorrupt), errors.Is(err, report.ErrVersion), errors.Is(err, report.ErrNotExist):
 		return fmt.Errorf("reading %s: %w", name, err)
-	case errors.Is(err, seal.ErrCorrupt), errors.Is(err, seal.ErrKey), errors.Is(err, upstream.ErrDamaged), errors.Is(err, pack.ErrFormat):
+	case errors.Is(err, seal.ErrCorrupt), errors.Is(err, seal.ErrKey),
+		errors.Is(err, upstream.ErrDamaged), errors.Is(err, pack.ErrFormat):
 		return fmt.Errorf("reading %s: %w: %w", name, report.ErrCorrupt, err)
 	case errors.Is(err, seal.ErrVersion):
 		return fmt.Errorf("reading %s: %w: %w", name, report.ErrVersion, err)
 	case errors.Is(err, upstream.ErrNotExist):
 		return fmt.Errorf("reading %s: %w: %w", name, report.ErrNotExist, err)
-	case errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, upstream.ErrUnavailable): // the object is truncated
+	case errors.Is(err, io.ErrUnexpectedEOF) && !errors.Is(err, upstream.ErrUnavailable):
+		// The object is truncated.
 		return fmt.Errorf("reading %s: %w: %w", name, report.ErrCorrupt, err)
 	default:
 		return fmt.Errorf("reading %s: %w", name, err)

@@ -12,7 +12,7 @@ import (
 	"coffer/upstream"
 )
 
-// Footer reads the record in the footer of a pack.
+// Footer reads the manifest in the footer of a pack.
 func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack.Manifest, error) {
 	size, err := seal.PlainSize(i.Size)
 	if err != nil || size < pack.TailSize {
@@ -22,6 +22,7 @@ func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack
 	if err != nil {
 		return nil, Damaged(i.Name, err)
 	}
+
 	tail, err := readRange(ctx, o, size-pack.TailSize, pack.TailSize)
 	if err != nil {
 		return nil, Damaged(i.Name, err)
@@ -30,23 +31,26 @@ func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack
 	if err != nil || int64(length) > size-pack.TailSize {
 		return nil, Damaged(i.Name, errors.Join(pack.ErrFormat, err))
 	}
+
 	b, err := readRange(ctx, o, size-pack.TailSize-int64(length), int64(length))
 	if err != nil {
 		return nil, Damaged(i.Name, err)
 	}
-	rec, err := pack.ParseFooter(n, b, size)
+	manifest, err := pack.ParseFooter(n, b, size)
 	if err != nil {
 		return nil, Damaged(i.Name, err)
 	}
-	return rec, nil
+	return manifest, nil
 }
 
+// readRange returns n bytes of the content of o, from off on.
 func readRange(ctx context.Context, o *seal.Object, off, n int64) ([]byte, error) {
 	body, err := o.NewReader(ctx, off, n)
 	if err != nil {
 		return nil, err
 	}
 	defer body.Close()
+
 	b := make([]byte, n)
 	_, err = io.ReadFull(body, b)
 	return b, err

@@ -29,12 +29,17 @@ const indexFetchers = 8
 // List calls fn for each object of a folder of the repository. It logs and skips objects
 // whose names are not well formed.
 func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstream.Info)) error {
-	last, count := "", 0
+	last := ""
+	count := 0
 	err := s.backend.List(ctx, dir, "", func(i upstream.Info) error {
-		if count++; i.Name < last || count > maxListed { // otherwise, a hostile backend could send an endless list
-			return fmt.Errorf("the list is not sorted or too long: %q comes after %q: %w", i.Name, last, report.ErrCorrupt)
+		// Without this check, a hostile backend could send an endless list.
+		count++
+		if i.Name < last || count > maxListed {
+			const text = "the list is not sorted or too long: %q comes after %q: %w"
+			return fmt.Errorf(text, i.Name, last, report.ErrCorrupt)
 		}
 		last = i.Name
+
 		n, err := pack.ParseName(path.Base(i.Name))
 		if err != nil || i.Name != objectName(dir, n) {
 			s.log.Warn("a foreign object is in the repository", zap.String("object", i.Name))
@@ -87,41 +92,55 @@ func (s *Store) Refresh(ctx context.Context) error {
 
 // refresh implements Refresh and Skim. The caller holds s.refreshing.
 func (s *Store) refresh(ctx context.Context) error {
-	known := s.renew() // before the listing, which may lack index objects that are written meanwhile
+	// This must precede the listing, which may lack index objects that are written meanwhile.
+	known := s.renew()
+
+	admit := func(name pack.Name, index *pack.Index, err error) error {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if err != nil {
+			s.noteBroken(name, err)
+			return nil
+		}
+		delete(s.broken, name)
+		known[name] = true
+		s.admit(name, index)
+		return nil
+	}
+
 	return s.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
 		names := slices.Collect(maps.Keys(listed))
 		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] && !s.mustExpand(n) })
-		err := s.EachIndex(ctx, fresh, s.ReadIndex, func(n pack.Name, x *pack.Index, err error) error {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			if err != nil {
-				s.noteBroken(n, err)
-				return nil
-			}
-			delete(s.broken, n)
-			known[n] = true
-			s.admit(n, x)
-			return nil
-		})
-		if err != nil {
+		if err := s.EachIndex(ctx, fresh, s.ReadIndex, admit); err != nil {
 			return err
 		}
+
 		s.TrimCache("index", names)
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		for n := range known {
-			_, ok := listed[n]
-			if !ok && !slices.ContainsFunc(s.written, func(w written) bool { return w.name == n }) { // Confirm looks for these
-				delete(s.covered, n)
-				delete(s.skimmed, n)
-			}
-		}
-		s.updateStates()
+		s.dropUnlisted(known, listed)
 		return nil
 	})
 }
 
-// mustExpand reports whether the table needs the skimmed records of an index object. The caller holds s.refreshing.
+// dropUnlisted forgets the known index objects that the backend does not list any more, and updates the states of all
+// packs. It keeps the objects that this process has just written, because Confirm looks for them.
+func (s *Store) dropUnlisted(known map[pack.Name]bool, listed map[pack.Name]upstream.Info) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for name := range known {
+		if _, ok := listed[name]; ok {
+			continue
+		}
+		unconfirmed := slices.ContainsFunc(s.written, func(w written) bool { return w.name == name })
+		if !unconfirmed {
+			delete(s.covered, name)
+			delete(s.skimmed, name)
+		}
+	}
+	s.updateStates()
+}
+
+// mustExpand reports whether the table needs the skimmed manifests of an index object. The caller holds s.refreshing.
 func (s *Store) mustExpand(object pack.Name) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -141,29 +160,33 @@ var errRestless = fmt.Errorf("reading %s: it changes faster than it can be read:
 // ListIndex calls fn with the index objects in the backend. If fn returns ErrNotExist, because an index object was
 // deleted before fn could read it, ListIndex lists again and repeats the call.
 func (s *Store) ListIndex(ctx context.Context, fn func(map[pack.Name]upstream.Info) error) error {
-	for try := 1; ; try++ {
+	for attempt := 1; attempt <= refreshes; attempt++ {
 		listed := make(map[pack.Name]upstream.Info)
-		err := s.List(ctx, IndexDir, func(n pack.Name, i upstream.Info) { listed[n] = i })
-		if err == nil && try == refreshes { // the backend still lists deleted objects
-			err = s.dropDeleted(ctx, listed)
-		}
-		if err != nil {
+		if err := s.List(ctx, IndexDir, func(n pack.Name, i upstream.Info) { listed[n] = i }); err != nil {
 			return err
 		}
-		if err = fn(listed); !errors.Is(err, report.ErrNotExist) {
-			return err
+
+		// After so many attempts, the backend probably still lists deleted objects.
+		if attempt == refreshes {
+			if err := s.dropDeleted(ctx, listed); err != nil {
+				return err
+			}
 		}
-		if try == refreshes {
-			return errRestless
+
+		err := fn(listed)
+		if !errors.Is(err, report.ErrNotExist) {
+			return err
 		}
 	}
+	return errRestless
 }
 
 // dropDeleted removes the objects that do not exist from a list. If the table then lacks some chunks, a writer stores
 // these chunks again, which is harmless.
 func (s *Store) dropDeleted(ctx context.Context, listed map[pack.Name]upstream.Info) error {
 	for n, i := range listed {
-		if _, err := s.backend.Head(ctx, i.Name); errors.Is(err, upstream.ErrNotExist) {
+		_, err := s.backend.Head(ctx, i.Name)
+		if errors.Is(err, upstream.ErrNotExist) {
 			delete(listed, n)
 		} else if err != nil {
 			return fmt.Errorf("looking for %s: %w", i.Name, err)
@@ -177,7 +200,9 @@ func (s *Store) dropDeleted(ctx context.Context, listed map[pack.Name]upstream.I
 func (s *Store) renew() map[pack.Name]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if gone := s.updateStates(); s.table.Broken() || gone >= max(1000, s.table.Packs()/2) {
+
+	gone := s.updateStates()
+	if s.table.Broken() || gone >= max(1000, s.table.Packs()/2) {
 		s.losses++
 		s.table = s.newTable()
 		clear(s.covered)
@@ -185,10 +210,11 @@ func (s *Store) renew() map[pack.Name]bool {
 
 		// A running reader relies on the packs that it has located.
 		s.whole = true
-		for _, rec := range s.pending {
-			s.add(rec)
+		for _, manifest := range s.pending {
+			s.add(manifest)
 		}
 	}
+
 	known := make(map[pack.Name]bool)
 	for n := range s.covered {
 		known[n] = true
@@ -198,44 +224,60 @@ func (s *Store) renew() map[pack.Name]bool {
 
 // EachIndex reads index objects with read, and calls fn with each, but never concurrently. If an object does not open,
 // fn gets the error instead. Only a few index objects are in memory at a time.
-func (s *Store) EachIndex(ctx context.Context, names []pack.Name, read func(context.Context, pack.Name) ([]byte, error),
-	fn func(pack.Name, *pack.Index, error) error) error {
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(min(Fetchers, indexFetchers))
+func (s *Store) EachIndex(
+	ctx context.Context,
+	names []pack.Name,
+	read func(context.Context, pack.Name) ([]byte, error),
+	fn func(pack.Name, *pack.Index, error) error,
+) error {
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(min(Fetchers, indexFetchers))
+
+	// mu also covers the parsing, so that only one parsed index is in memory.
 	var mu sync.Mutex
-	for _, n := range names {
-		g.Go(func() error {
-			raw, err := read(gctx, n)
+	for _, name := range names {
+		group.Go(func() error {
+			payload, err := read(groupCtx, name)
+
 			mu.Lock()
 			defer mu.Unlock()
-			var x *pack.Index
+			var index *pack.Index
 			if err == nil {
-				if x, err = pack.ParseIndex(raw); err != nil {
-					err = Damaged(IndexDir+n.String(), err)
-				}
+				index, err = parseIndex(name, payload)
 			}
-			if err == nil || gctx.Err() == nil && (errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrVersion)) {
-				return fn(n, x, err)
+
+			doesNotOpen := errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrVersion)
+			if err == nil || (doesNotOpen && groupCtx.Err() == nil) {
+				return fn(name, index, err)
 			}
 			return err
 		})
 	}
-	return g.Wait()
+	return group.Wait()
+}
+
+// parseIndex is like [pack.ParseIndex], but its error names the object.
+func parseIndex(name pack.Name, payload []byte) (*pack.Index, error) {
+	index, err := pack.ParseIndex(payload)
+	if err != nil {
+		return nil, Damaged(IndexDir+name.String(), err)
+	}
+	return index, nil
 }
 
 // cover adds the packs of an index object to the table. The caller holds s.mu.
 func (s *Store) cover(object pack.Name, x *pack.Index) {
 	packs := make([]int, len(x.Manifests))
-	for i, rec := range x.Manifests {
-		packs[i] = s.add(rec)
+	for i, manifest := range x.Manifests {
+		packs[i] = s.add(manifest)
 	}
 	s.covered[object] = packs
 	delete(s.skimmed, object)
 }
 
 // add adds a pack that is described or pending to the table. The caller holds s.mu.
-func (s *Store) add(rec *pack.Manifest) int {
-	n := s.table.Add(rec, table.Lost)
+func (s *Store) add(manifest *pack.Manifest) int {
+	n := s.table.Add(manifest, table.Lost)
 	s.setState(n, true)
 	return n
 }
@@ -249,13 +291,15 @@ func (s *Store) updateStates() (undescribed int) {
 			described[n] = true
 		}
 	}
-	for _, rec := range s.pending {
-		if n, ok := s.table.Number(rec.Name); ok {
+	for _, manifest := range s.pending {
+		if n, ok := s.table.Number(manifest.Name); ok {
 			described[n] = true
 		}
 	}
+
 	for n, ok := range described {
-		if s.setState(n, ok); !ok {
+		s.setState(n, ok)
+		if !ok {
 			undescribed++
 		}
 	}
@@ -273,6 +317,7 @@ func (s *Store) setState(n int, described bool) {
 	case s.removed.has(name):
 		state = table.Removed
 	}
+
 	if state != table.Valid && s.table.State(n) == table.Valid {
 		s.losses++
 	}
@@ -299,12 +344,13 @@ func (s *Store) FetchIndex(ctx context.Context, n pack.Name) ([]byte, error) {
 }
 
 // notePackStored notes that a pack is durable. The next index object will describe it.
-func (s *Store) notePackStored(rec *pack.Manifest) {
+func (s *Store) notePackStored(manifest *pack.Manifest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.pending = append(s.pending, rec)
-	s.written = append(s.written, written{PackName(rec.Name), seal.SealedSize(int64(rec.Size)), rec.Name})
-	s.add(rec)
+	s.pending = append(s.pending, manifest)
+	size := seal.SealedSize(int64(manifest.Size))
+	s.written = append(s.written, written{object: PackName(manifest.Name), size: size, name: manifest.Name})
+	s.add(manifest)
 }
 
 // publish writes an index object for the packs in s.pending, if the number of packs is at least packs, or the number of
@@ -312,23 +358,30 @@ func (s *Store) notePackStored(rec *pack.Manifest) {
 func (s *Store) publish(ctx context.Context, packs, chunks int) (sent int64, err error) {
 	s.publishing.Lock()
 	defer s.publishing.Unlock()
+
 	s.mu.RLock()
-	records := slices.Clone(s.pending)
+	pending := slices.Clone(s.pending)
 	s.mu.RUnlock()
-	n := 0
-	for _, rec := range records {
-		n += rec.Len()
+
+	pendingChunks := 0
+	for _, manifest := range pending {
+		pendingChunks += manifest.Len()
 	}
-	if len(records) == 0 || len(records) < packs && n < chunks {
+	enough := len(pending) >= packs || pendingChunks >= chunks
+	if len(pending) == 0 || !enough {
 		return 0, nil
 	}
-	_, sent, err = s.PutIndex(ctx, &pack.Index{Manifests: records})
-	if err == nil {
-		s.mu.Lock()
-		s.pending = slices.Clone(s.pending[len(records):])
-		s.mu.Unlock()
+
+	_, sent, err = s.PutIndex(ctx, &pack.Index{Manifests: pending})
+	if err != nil {
+		return sent, err
 	}
-	return sent, err
+
+	// More packs may have arrived meanwhile.
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pending = slices.Clone(s.pending[len(pending):])
+	return sent, nil
 }
 
 // IndexSize is the size of a full index object, in bytes.
@@ -338,20 +391,26 @@ const IndexSize = 2 << 20
 // lists x.Replaces. So all new objects are durable before the old ones count as replaced.
 func (s *Store) PutIndex(ctx context.Context, x *pack.Index) (last pack.Name, sent int64, err error) {
 	for _, part := range x.Split(IndexSize) {
+		// A writer stores only what its own reader accepts.
 		payload := part.Append(nil)
-		var sealed []byte
-		if _, err = pack.ParseIndex(payload); err == nil {
-			last, sealed, err = s.PutDoc(ctx, IndexDir, payload)
-		}
-		if err != nil {
+		if _, err := pack.ParseIndex(payload); err != nil {
 			return last, sent, fmt.Errorf("publishing an index: %w", err)
 		}
+
+		name, sealed, err := s.PutDoc(ctx, IndexDir, payload)
+		if err != nil {
+			return name, sent, fmt.Errorf("publishing an index: %w", err)
+		}
+		size := int64(len(sealed))
+
 		s.mu.Lock()
-		s.cover(last, part)
-		s.written = append(s.written, written{IndexDir + last.String(), int64(len(sealed)), last})
+		s.cover(name, part)
+		s.written = append(s.written, written{object: IndexDir + name.String(), size: size, name: name})
 		s.mu.Unlock()
-		s.PutCached("index", last, sealed)
-		sent += int64(len(sealed))
+
+		s.PutCached("index", name, sealed)
+		last = name
+		sent += size
 	}
 	return last, sent, nil
 }

@@ -36,9 +36,15 @@ func (s *Store) newPack(out *bytes.Buffer) *openPack {
 	return &openPack{manifest: &pack.Manifest{}, out: out, footer: 64}
 }
 
-// fits reports whether a segment fits. It always fits into an empty pack.
-func (p *openPack) fits(most int, seg *pack.Segment, body int) bool {
-	return p.size == 0 || p.chunks+len(seg.Chunks) <= packChunks && p.size+p.footer+body+footerSize(seg) <= most
+// fits reports whether a segment fits into a pack of at most limit bytes. It always fits into an empty pack.
+func (p *openPack) fits(limit int, seg *pack.Segment, body int) bool {
+	if p.size == 0 {
+		return true
+	}
+
+	chunks := p.chunks + len(seg.Chunks)
+	size := p.size + p.footer + body + footerSize(seg)
+	return chunks <= packChunks && size <= limit
 }
 
 // footerSize returns approximately how much a segment adds to the footer.
@@ -57,15 +63,17 @@ func (p *openPack) seal(keys *seal.Keys) error {
 	p.out.Write(pack.AppendEnd(p.size, p.manifest))
 	plain := p.out.Bytes()[sealRoom:]
 	p.manifest.Name = pack.NewName(plain)
+
+	// plain stays in the buffer, behind the sealed data: see sealRoom.
 	p.out.Reset()
 	w, err := seal.NewWriter(p.out, keys, seal.Options{Name: PackName(p.manifest.Name)})
-	if err == nil {
-		_, err = w.Write(plain)
-	}
-	if err == nil {
-		err = w.Close()
-	}
 	if err != nil {
+		return fmt.Errorf("sealing a pack: %w", err)
+	}
+	if _, err := w.Write(plain); err != nil {
+		return fmt.Errorf("sealing a pack: %w", err)
+	}
+	if err := w.Close(); err != nil {
 		return fmt.Errorf("sealing a pack: %w", err)
 	}
 	return nil

@@ -31,14 +31,14 @@ func (s *Store) PrefetchStored(ctx context.Context, nodes []chunk.ID) {
 	if len(nodes) < 2 {
 		return
 	}
-	places := s.smallSegments(ctx, nodes)
-	if len(places) < 2 {
+	locations := s.smallSegments(ctx, nodes)
+	if len(locations) < 2 {
 		return
 	}
 
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(Fetchers)
-	for _, at := range places {
+	for _, at := range locations {
 		if ctx.Err() != nil {
 			break
 		}
@@ -52,8 +52,8 @@ func (s *Store) PrefetchStored(ctx context.Context, nodes []chunk.ID) {
 	_ = g.Wait()
 }
 
-// smallSegments returns one place in each small segment that contains some of the nodes, and is not in memory.
-func (s *Store) smallSegments(ctx context.Context, nodes []chunk.ID) (places []Location) {
+// smallSegments returns one location in each small segment that contains some of the nodes, and is not in memory.
+func (s *Store) smallSegments(ctx context.Context, nodes []chunk.ID) (locations []Location) {
 	seen := make(map[segmentKey]bool)
 	room := cacheBytes / 2
 	for _, id := range nodes {
@@ -74,16 +74,17 @@ func (s *Store) smallSegments(ctx context.Context, nodes []chunk.ID) (places []L
 		size := int(info.Segments[at.Segment].Plain)
 		if size <= min(SmallRead, room) {
 			room -= size
-			places = append(places, at)
+			locations = append(locations, at)
 		}
 	}
-	return places
+	return locations
 }
 
 // Subtrees returns the nodes of the directories among entries.
 func Subtrees(entries []tree.Entry) (nodes []chunk.ID) {
 	for i := range entries {
-		if e := &entries[i]; e.Type == tree.Dir && e.Flags&tree.Missing == 0 {
+		e := &entries[i]
+		if e.Type == tree.Dir && e.Flags&tree.Missing == 0 {
 			nodes = append(nodes, e.Subtree)
 		}
 	}

@@ -49,7 +49,30 @@ type cachedSegment struct {
 }
 
 func newSegmentCache() *segmentCache {
-	return &segmentCache{order: list.New(), items: make(map[segmentKey]*list.Element), objects: make(map[pack.Name]*seal.Object)}
+	return &segmentCache{
+		order:   list.New(),
+		items:   make(map[segmentKey]*list.Element),
+		objects: make(map[pack.Name]*seal.Object),
+	}
+}
+
+// object returns an open pack, or nil.
+func (c *segmentCache) object(n pack.Name) *seal.Object {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.objects[n]
+}
+
+// putObject keeps a pack open.
+func (c *segmentCache) putObject(n pack.Name, o *seal.Object) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	// Open packs are small, so forgetting all of them costs little.
+	if len(c.objects) > 256 {
+		clear(c.objects)
+	}
+	c.objects[n] = o
 }
 
 func (c *segmentCache) get(k segmentKey) ([]byte, bool) {
@@ -69,12 +92,14 @@ func (c *segmentCache) has(k segmentKey) bool {
 	return c.items[k] != nil
 }
 
+// put adds a segment, and drops the least recently used segments if the cache is full.
 func (c *segmentCache) put(k segmentKey, data []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.items[k]; ok {
 		return
 	}
+
 	c.items[k] = c.order.PushFront(&cachedSegment{k, data})
 	c.bytes += len(data)
 	for c.bytes > cacheBytes && c.order.Len() > 1 {
@@ -158,69 +183,75 @@ func (s *Store) source(name string, sealedSize int64) seal.Source {
 
 // object opens a pack for reading, and keeps it open for a while. size is its length before sealing.
 func (s *Store) object(ctx context.Context, n pack.Name, size uint32) (*seal.Object, error) {
-	c := s.segments
-	c.mu.Lock()
-	o := c.objects[n]
-	c.mu.Unlock()
-	if o != nil {
+	if o := s.segments.object(n); o != nil {
 		return o, nil
 	}
-	name, sealed := PackName(n), seal.SealedSize(int64(size))
-	o, err := seal.OpenObject(ctx, s.source(name, sealed), sealed, s.keys, name)
+
+	name := PackName(n)
+	sealedSize := seal.SealedSize(int64(size))
+	o, err := seal.OpenObject(ctx, s.source(name, sealedSize), sealedSize, s.keys, name)
 	if err != nil {
 		return nil, err
 	}
-	c.mu.Lock()
-	if len(c.objects) > 256 { // they are small, so forgetting all of them costs little
-		clear(c.objects)
-	}
-	c.objects[n] = o
-	c.mu.Unlock()
+	s.segments.putObject(n, o)
 	return o, nil
 }
 
 // opened reports whether the cache contains this pack, already open.
-func (s *Store) opened(n pack.Name) bool {
-	s.segments.mu.Lock()
-	defer s.segments.mu.Unlock()
-	return s.segments.objects[n] != nil
-}
+func (s *Store) opened(n pack.Name) bool { return s.segments.object(n) != nil }
 
 // segment returns a segment, decompressed. If ahead is set, the same request also fetches the next segments of the
 // same kind (directories or file data) into the cache.
 func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, error) {
-	seg := l.Segment
-	if data, ok := s.segments.get(segmentKey{l.Name, seg}); ok {
+	if data, ok := s.segments.get(segmentKey{l.Name, l.Segment}); ok {
 		return data, nil
 	}
 	p, err := s.Pack(l.Name)
 	if err != nil {
 		return nil, err
 	}
-	from, end := p.Segments[seg].Off, seg+1
-	for plain := 0; ahead && end < len(p.Segments); end++ {
-		next := p.Segments[end]
-		plain += int(next.Plain) // the segments must stay in the cache until they are used
-		if next.Tree != p.Segments[seg].Tree || next.Off+next.Stored-from > aheadBytes || plain > cacheBytes/3 || s.segments.has(segmentKey{l.Name, end}) {
-			break
-		}
+
+	end := l.Segment + 1
+	if ahead {
+		end = s.readAheadEnd(p, l.Segment)
 	}
-	raw := make([]byte, p.Segments[end-1].Off+p.Segments[end-1].Stored-from)
+	from := p.Segments[l.Segment].Off
+	last := p.Segments[end-1]
+	raw := make([]byte, last.Off+last.Stored-from)
 	if err := s.readPack(ctx, p, int64(from), raw); err != nil {
 		return nil, err
 	}
-	var first []byte
-	for i := seg; i < end; i++ {
-		data, err := plainSegment(p.Segments[i], raw[p.Segments[i].Off-from:][:p.Segments[i].Stored])
+
+	var wanted []byte
+	for i := l.Segment; i < end; i++ {
+		segment := p.Segments[i]
+		data, err := plainSegment(segment, raw[segment.Off-from:][:segment.Stored])
 		if err != nil {
 			return nil, fmt.Errorf("segment %d: %w", i, Damaged(PackName(p.Name), err))
 		}
-		if i == seg {
-			first = data
+		if i == l.Segment {
+			wanted = data
 		}
 		s.segments.put(segmentKey{p.Name, i}, data)
 	}
-	return first, nil
+	return wanted, nil
+}
+
+// readAheadEnd returns the number of the first segment that a request for the segment first should leave out.
+func (s *Store) readAheadEnd(p table.Info, first int) int {
+	start := p.Segments[first]
+	plain := 0
+	for i := first + 1; i < len(p.Segments); i++ {
+		next := p.Segments[i]
+		plain += int(next.Plain)
+
+		// The segments must stay in the cache until they are used.
+		tooMuch := next.Off+next.Stored-start.Off > aheadBytes || plain > cacheBytes/3
+		if next.Tree != start.Tree || tooMuch || s.segments.has(segmentKey{p.Name, i}) {
+			return i
+		}
+	}
+	return len(p.Segments)
 }
 
 // readPack fills b with the content of a pack from off on. If the pack seems damaged, readPack tries
@@ -259,13 +290,16 @@ var ErrNoChunk = errors.New("no index knows the chunk")
 
 // Locate is like Lookup, but reads the index if the chunk is unknown. Afterwards, Lookup finds the chunk, too.
 func (s *Store) Locate(ctx context.Context, id chunk.ID) (Location, error) {
-	if at, found, err := s.search(ctx, id); found || err != nil {
+	at, found, err := s.search(ctx, id)
+	if found || err != nil {
 		return at, err
 	}
+
 	if err := s.Skim(ctx); err != nil {
 		return Location{}, err
 	}
-	if at, found, err := s.search(ctx, id); found || err != nil {
+	at, found, err = s.search(ctx, id)
+	if found || err != nil {
 		return at, err
 	}
 	return Location{}, s.Missing(id)
@@ -278,8 +312,10 @@ func (s *Store) Chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, err
 	if err != nil {
 		return nil, err
 	}
+
 	data, err := s.chunkAt(ctx, at, id, ahead)
-	if ahead && errors.Is(err, report.ErrCorrupt) { // the damage may be in a later segment
+	if ahead && errors.Is(err, report.ErrCorrupt) {
+		// The damage may be in a later segment.
 		data, err = s.chunkAt(ctx, at, id, false)
 	}
 	if report.IsLost(err) {
@@ -288,27 +324,32 @@ func (s *Store) Chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, err
 	return data, err
 }
 
-// chunkElsewhere returns a chunk that could not be read from a pack because of err. It tries every other pack that contains
-// the chunk. If the chunk is lost there, too, it returns err.
-func (s *Store) chunkElsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, err error) ([]byte, error) {
-	for tried := []pack.Name{damaged}; ; {
-		if rerr := s.noteLoss(ctx, tried[len(tried)-1]); rerr != nil {
-			return nil, rerr
+// chunkElsewhere returns a chunk that could not be read from a pack because of cause. It tries every other pack that
+// contains the chunk. If the chunk is lost there, too, it returns cause.
+func (s *Store) chunkElsewhere(ctx context.Context, id chunk.ID, damaged pack.Name, cause error) ([]byte, error) {
+	var tried []pack.Name
+	for {
+		tried = append(tried, damaged)
+		if err := s.noteLoss(ctx, damaged); err != nil {
+			return nil, err
 		}
 		if err := s.expand(ctx, id); err != nil {
 			return nil, err
 		}
+
 		at, ok := s.best(id, func(at Location) bool { return !slices.Contains(tried, at.Name) })
 		if !ok && s.isTableBroken() {
 			return nil, table.ErrDamaged
 		}
 		if !ok {
-			return nil, err
+			return nil, cause
 		}
-		if data, err := s.chunkAt(ctx, at, id, false); !report.IsLost(err) {
+
+		data, err := s.chunkAt(ctx, at, id, false)
+		if !report.IsLost(err) {
 			return data, err
 		}
-		tried = append(tried, at.Name)
+		damaged = at.Name
 	}
 }
 
@@ -319,11 +360,12 @@ func (s *Store) isTableBroken() bool {
 	return s.table.Broken()
 }
 
-// noteLoss calls Lose. For each pack, it reads the index again once, because a prune may have moved the chunks. Other
-// readers of the pack wait until then.
+// noteLoss calls MarkLost. For each pack, it reads the index again once, because a prune may have moved the chunks.
+// Other readers of the pack wait until then.
 func (s *Store) noteLoss(ctx context.Context, n pack.Name) error {
 	s.searching.Lock()
 	defer s.searching.Unlock()
+
 	s.mu.RLock()
 	known := s.lost[n]
 	s.mu.RUnlock()
@@ -337,12 +379,13 @@ func (s *Store) noteLoss(ctx context.Context, n pack.Name) error {
 	return nil
 }
 
-// best returns the best of those places of a chunk that ok accepts. It calls ok with s.mu held.
+// best returns the best of those locations of a chunk that ok accepts. It calls ok with s.mu held.
 func (s *Store) best(id chunk.ID, ok func(Location) bool) (Location, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, l := range s.table.All(id) {
-		if at := (Location{l, s.table.Name(l.Pack)}); ok(at) {
+		at := Location{Loc: l, Name: s.table.Name(l.Pack)}
+		if ok(at) {
 			return at, true
 		}
 	}
@@ -355,6 +398,7 @@ func (s *Store) chunkAt(ctx context.Context, loc Location, id chunk.ID, ahead bo
 	if err != nil {
 		return nil, err
 	}
+
 	part := data[loc.Off : loc.Off+loc.Len]
 	if s.Sum(part) != id {
 		return nil, fmt.Errorf("reading %s: chunk %s: %w", PackName(loc.Name), id, report.ErrCorrupt)
@@ -381,14 +425,17 @@ func (s *Store) Has(id chunk.ID, except map[pack.Name]bool) bool {
 	return s.table.Has(id, except)
 }
 
-// Verify reads a chunk from the packs that count for Has, until one has it undamaged. It calls Lose for the others.
+// Verify reads a chunk from the packs that count for Has, until one has it undamaged. It marks the others as lost.
 func (s *Store) Verify(ctx context.Context, id chunk.ID, except map[pack.Name]bool) error {
+	counts := func(at Location) bool { return s.table.State(at.Pack) == table.Valid && !except[at.Name] }
 	for {
-		at, ok := s.best(id, func(at Location) bool { return s.table.State(at.Pack) == table.Valid && !except[at.Name] })
+		at, ok := s.best(id, counts)
 		if !ok {
 			return nil
 		}
-		if _, err := s.chunkAt(ctx, at, id, true); !report.IsLost(err) {
+
+		_, err := s.chunkAt(ctx, at, id, true)
+		if !report.IsLost(err) {
 			return err
 		}
 		s.MarkLost(at.Name)

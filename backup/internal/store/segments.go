@@ -20,10 +20,13 @@ import (
 // for the header of the pack. So if the part before off is small, OpenRange reads the pack from the beginning, in one
 // request. If the part before off is damaged, OpenRange reads only the range.
 func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, end int64) (io.ReadCloser, error) {
-	if off > max(end/4, aheadBytes/4) || off > 0 && s.opened(n) {
+	farFromStart := off > max(end/4, aheadBytes/4)
+	if farFromStart || (off > 0 && s.opened(n)) {
 		return s.openAlone(ctx, n, size, off, end)
 	}
-	name, sealed := PackName(n), seal.SealedSize(int64(size))
+
+	name := PackName(n)
+	sealed := seal.SealedSize(int64(size))
 	body, err := seal.ReadStart(ctx, s.source(name, sealed), sealed, end, s.keys, name)
 	if err != nil {
 		return nil, err
@@ -35,6 +38,7 @@ func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, en
 	return body, nil
 }
 
+// openAlone is like OpenRange, but requests only the range and, if necessary, the header of the pack.
 func (s *Store) openAlone(ctx context.Context, n pack.Name, size uint32, off, end int64) (io.ReadCloser, error) {
 	o, err := s.object(ctx, n, size)
 	if err != nil {
@@ -42,7 +46,8 @@ func (s *Store) openAlone(ctx context.Context, n pack.Name, size uint32, off, en
 	}
 	body, err := o.NewReader(ctx, off, end-off)
 	if err != nil {
-		return nil, err // not a nil pointer in an interface
+		// Returning body would put a nil pointer into an interface.
+		return nil, err
 	}
 	return body, nil
 }
@@ -60,6 +65,7 @@ func (r *SegmentReader) Read(body io.Reader, skip int64, seg table.SegmentInfo) 
 	if _, err := io.ReadFull(body, r.stored); err != nil {
 		return nil, NoEOF(err)
 	}
+
 	if !seg.Compressed {
 		return r.stored, nil
 	}
@@ -79,58 +85,82 @@ const packAttempts = 3
 // ReadPack reads chunks of a pack, usually with one request. wants are sorted by segment. It calls fn with the number
 // of each want, and with its verified data or the reason why no pack has it. The data is valid until fn returns. An
 // error of fn stops ReadPack.
-func (r *SegmentReader) ReadPack(ctx context.Context, s *Store, p table.Info, wants []Want, fn func(int, []byte, error) error) error {
+func (r *SegmentReader) ReadPack(
+	ctx context.Context, s *Store, p table.Info, wants []Want, fn func(int, []byte, error) error,
+) error {
 	var stop error
 	done := 0
-	give := func(data []byte, err error) bool {
-		stop = cmp.Or(fn(done, data, err), context.Cause(ctx))
+	deliver := func(data []byte, err error) bool {
+		stop = fn(done, data, err)
+		if stop == nil {
+			stop = context.Cause(ctx)
+		}
 		done++
 		return stop == nil
 	}
-	for attempt := 1; done < len(wants) && stop == nil; attempt++ {
+	more := func() bool { return done < len(wants) && stop == nil }
+
+	// failures counts the broken connections since the last progress.
+	failures := 0
+	for more() {
 		before := done
-		err := r.stream(ctx, s, p, wants[done:], give)
+		err := r.stream(ctx, s, p, wants[done:], deliver)
 		if err == nil || ctx.Err() != nil {
 			return cmp.Or(stop, context.Cause(ctx))
 		}
-		if err = Damaged(PackName(p.Name), err); done > before {
-			attempt = 1
+		err = Damaged(PackName(p.Name), err)
+
+		if done > before {
+			failures = 0
 		}
 		if errors.Is(err, upstream.ErrUnavailable) {
-			if attempt == packAttempts {
+			failures++
+			if failures == packAttempts {
 				return err
 			}
 			continue
 		}
-		for bad := wants[done].Segment; done < len(wants) && stop == nil && (wants[done].Segment == bad || errors.Is(err, report.ErrNotExist)); {
-			give(s.chunkElsewhere(ctx, wants[done].ID, p.Name, err))
+
+		// Get the chunks of the damaged segment from other packs. If the pack is missing, get all chunks there.
+		damaged := wants[done].Segment
+		packMissing := errors.Is(err, report.ErrNotExist)
+		for more() && (packMissing || wants[done].Segment == damaged) {
+			deliver(s.chunkElsewhere(ctx, wants[done].ID, p.Name, err))
 		}
-		attempt = 0
+		failures = 0
 	}
 	return stop
 }
 
-// stream reads wants with one request, until give returns false.
-func (r *SegmentReader) stream(ctx context.Context, s *Store, p table.Info, wants []Want, give func([]byte, error) bool) error {
-	at, last := int64(p.Segments[wants[0].Segment].Off), p.Segments[wants[len(wants)-1].Segment]
+// stream reads wants with one request, until deliver returns false.
+func (r *SegmentReader) stream(
+	ctx context.Context, s *Store, p table.Info, wants []Want, deliver func([]byte, error) bool,
+) error {
+	at := int64(p.Segments[wants[0].Segment].Off)
+	last := p.Segments[wants[len(wants)-1].Segment]
 	body, err := s.OpenRange(ctx, p.Name, p.Size, at, int64(last.Off)+int64(last.Stored))
 	if err != nil {
 		return err
 	}
 	defer body.Close()
+
 	var data []byte
 	for i, w := range wants {
-		if seg := p.Segments[w.Segment]; i == 0 || w.Segment != wants[i-1].Segment {
-			if data, err = r.Read(body, int64(seg.Off)-at, seg); err != nil {
+		newSegment := i == 0 || w.Segment != wants[i-1].Segment
+		if newSegment {
+			seg := p.Segments[w.Segment]
+			data, err = r.Read(body, int64(seg.Off)-at, seg)
+			if err != nil {
 				return err
 			}
 			at = int64(seg.Off) + int64(seg.Stored)
 		}
+
 		part := data[w.Off : w.Off+w.Len]
 		if s.Sum(part) != w.ID {
 			return fmt.Errorf("chunk %s: %w", w.ID, report.ErrCorrupt)
 		}
-		if !give(part, nil) {
+		if !deliver(part, nil) {
 			break
 		}
 	}

@@ -15,27 +15,27 @@ import (
 // A reader needs few of the chunks in a large repository. So it only skims most index objects: it keeps four bytes of
 // each id. They tell which index object to read again when the reader needs a chunk.
 
-// summary stands for consecutive records of an index object that are not in the table.
+// summary stands for consecutive manifests of an index object that are not in the table.
 type summary struct {
-	from, end int      // positions of the records in the index object
+	from, end int      // positions of the manifests in the index object
 	prefixes  []uint32 // of the ids of their chunks, sorted
 }
 
 func prefix(id chunk.ID) uint32 { return binary.LittleEndian.Uint32(id[:]) }
 
-// mayContain reports whether one of the records may contain the chunk. If it returns false, none does.
+// mayContain reports whether one of the manifests may contain the chunk. If it returns false, none does.
 func (m summary) mayContain(id chunk.ID) bool {
 	_, found := slices.BinarySearch(m.prefixes, prefix(id))
 	return found
 }
 
-// summarize divides the records of an index object into summaries of about this many chunks.
+// summarize divides the manifests of an index object into summaries of about this many chunks.
 func summarize(x *pack.Index, chunks int) []summary {
 	var all []summary
 	var prefixes []uint32
 	from := 0
-	for i, rec := range x.Manifests {
-		rec.Each(func(_ int, _ uint32, c pack.Chunk) { prefixes = append(prefixes, prefix(c.ID)) })
+	for i, manifest := range x.Manifests {
+		manifest.Each(func(_ int, _ uint32, c pack.Chunk) { prefixes = append(prefixes, prefix(c.ID)) })
 		if len(prefixes) < chunks && i+1 < len(x.Manifests) {
 			continue
 		}
@@ -59,7 +59,7 @@ func (s *Store) Skim(ctx context.Context) error {
 
 // admit adds a new index object to the table, or skims it. The caller holds s.refreshing and s.mu.
 func (s *Store) admit(object pack.Name, x *pack.Index) {
-	// The other half of the table's memory is for the records that expand adds.
+	// The other half of the table's memory is for the manifests that expand adds.
 	if s.whole || s.table.Len() < s.format.InMemory/2 {
 		s.cover(object, x)
 		return
@@ -68,7 +68,7 @@ func (s *Store) admit(object pack.Name, x *pack.Index) {
 	s.skimmed[object] = summarize(x, s.format.InMemory/32)
 }
 
-// expand adds all skimmed records that may contain a chunk to the table.
+// expand adds all skimmed manifests that may contain a chunk to the table.
 func (s *Store) expand(ctx context.Context, id chunk.ID) error {
 	if len(s.skimmedWith(id)) == 0 {
 		return nil
@@ -119,7 +119,7 @@ func (s *Store) expandOnce(ctx context.Context, id chunk.ID) error {
 	})
 }
 
-// skimmedWith returns the index objects whose skimmed records may contain a chunk.
+// skimmedWith returns the index objects whose skimmed manifests may contain a chunk.
 func (s *Store) skimmedWith(id chunk.ID) (objects []pack.Name) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -139,14 +139,15 @@ func (s *Store) expandObject(object pack.Name, x *pack.Index, id chunk.ID) {
 			rest = append(rest, m)
 			continue
 		}
-		for _, rec := range x.Manifests[m.from:m.end] {
-			s.covered[object] = append(s.covered[object], s.add(rec))
+		for _, manifest := range x.Manifests[m.from:m.end] {
+			s.covered[object] = append(s.covered[object], s.add(manifest))
 		}
 	}
 	s.skimmed[object] = rest
 }
 
-// search is like [Store.Lookup], but also searches the skimmed records, unless the table has the chunk in a valid pack.
+// search is like [Store.Lookup], but also searches the skimmed manifests, unless the table has the chunk in a valid
+// pack.
 func (s *Store) search(ctx context.Context, id chunk.ID) (at Location, found bool, err error) {
 	s.mu.RLock()
 	at, found = s.lookup(id)

@@ -1,6 +1,6 @@
 // Package store keeps chunks and documents in a backend that is not trusted. A document is an index object, a snapshot
-// or a tombstone. A [Store] reads and verifies chunks. A [Writer] collects chunks in segments, and segments in packs. It
-// encrypts the packs and uploads them. Other packages decide what the chunks mean.
+// or a tombstone. A [Store] reads and verifies chunks. A [Writer] collects chunks in segments, and segments in packs.
+// It encrypts the packs and uploads them. Other packages decide what the chunks mean.
 //
 // The index says in which pack a chunk is stored. A process that writes reads all of it into a [table.Table]. A process
 // that only reads adds the parts that it needs; see [Store.Skim].
@@ -73,29 +73,31 @@ type Store struct {
 	cutter  *chunk.Cutter
 	hashers sync.Pool
 
-	mu      sync.RWMutex // protects the fields up to the empty line
+	// mu protects the fields of this group.
+	mu      sync.RWMutex
 	table   *table.Table
-	covered map[pack.Name][]int  // index objects in the table, with the numbers of their packs
-	broken  map[pack.Name]error  // index objects that did not open
-	removed nameSet              // packs and snapshots that tombstones name
-	lost    map[pack.Name]bool   // see Lose
-	absent  map[pack.Name]int64  // packs that ComparePacks has not found with this size
-	pending []*pack.Manifest     // durable packs that no index object describes yet
-	written []written            // objects written since the last Confirm
-	losses  int                  // see Losses
-	torn    map[string]pack.Name // listed documents that may be torn; see MendTorn
+	covered map[pack.Name][]int     // index objects in the table, with the numbers of their packs
+	skimmed map[pack.Name][]summary // the manifests of covered index objects that the table lacks
+	broken  map[pack.Name]error     // index objects that did not open
+	removed nameSet                 // packs and snapshots that tombstones name
+	lost    map[pack.Name]bool      // see MarkLost
+	absent  map[pack.Name]int64     // packs that ComparePacks has not found with this size
+	pending []*pack.Manifest        // durable packs that no index object describes yet
+	written []written               // objects written since the last Confirm
+	losses  int                     // see Losses
+	torn    map[string]pack.Name    // listed documents that may be torn; see RepairTorn
 
-	whole   bool                    // Refresh was called, so nothing is skimmed any more. Protected by refreshing
-	skimmed map[pack.Name][]summary // the records of covered index objects that the table lacks. Protected by mu
+	// refreshing allows one Refresh at a time, and protects the fields of this group.
+	refreshing  sync.Mutex
+	whole       bool      // Refresh was called, so nothing is skimmed any more
+	suspectedAt time.Time // the latest time given to SuspectLoss
+	compared    bool      // ComparePacks has run since then
 
-	suspectedAt time.Time     // the latest time given to Doubt; protected by refreshing
-	compared    bool          // ComparePacks has run since then; protected by refreshing
-	refreshing  sync.Mutex    // one Refresh at a time
-	publishing  sync.Mutex    // one index object at a time
-	confirming  sync.Mutex    // one Confirm at a time
-	searching   sync.Mutex    // see noteLoss
-	segments    *segmentCache // recently read segments, with its own lock
-	nodes       local.Folder  // with its own lock
+	publishing sync.Mutex    // one index object at a time
+	confirming sync.Mutex    // one Confirm at a time
+	searching  sync.Mutex    // see noteLoss
+	segments   *segmentCache // recently read segments, with its own lock
+	nodes      local.Folder  // with its own lock
 }
 
 // Encoding is deterministic: equal values have equal encodings.
@@ -104,17 +106,25 @@ var Encoding = func() cbor.EncMode {
 	o.Time = cbor.TimeRFC3339Nano
 	m, err := o.EncMode()
 	if err != nil {
-		panic(err) // only for options that contradict each other
+		// This happens only if the options contradict each other.
+		panic(err)
 	}
 	return m
 }()
 
 // Decoding limits how much memory the decoder uses for damaged data.
 var Decoding = func() cbor.DecMode {
-	m, err := cbor.DecOptions{DupMapKey: cbor.DupMapKeyEnforcedAPF, IndefLength: cbor.IndefLengthForbidden,
-		MaxNestedLevels: 8, MaxArrayElements: 1 << 24, MaxMapPairs: 1 << 20}.DecMode()
+	o := cbor.DecOptions{
+		DupMapKey:        cbor.DupMapKeyEnforcedAPF,
+		IndefLength:      cbor.IndefLengthForbidden,
+		MaxNestedLevels:  8,
+		MaxArrayElements: 1 << 24,
+		MaxMapPairs:      1 << 20,
+	}
+	m, err := o.DecMode()
 	if err != nil {
-		panic(err) // only for options that contradict each other
+		// This happens only if the options contradict each other.
+		panic(err)
 	}
 	return m
 }()
@@ -123,29 +133,49 @@ var Decoding = func() cbor.DecMode {
 // empty repository. If the cache folder cannot be used, the Store works without it.
 func Open(c Config) (_ *Store, err error) {
 	if c.Backend == nil || c.Keys == nil {
-		return nil, errors.New("backup: Config lacks Bucket or Keys")
+		return nil, errors.New("backup: Config lacks Backend or Keys")
 	}
-	s := &Store{backend: c.Backend, keys: c.Keys, cache: c.CacheDir, log: cmp.Or(c.Log, zap.NewNop()), format: cmp.Or(c.Format, DefaultFormat),
-		secret: c.Keys.DeriveShared("backup chunks v1"), segments: newSegmentCache(),
-		covered: make(map[pack.Name][]int), broken: make(map[pack.Name]error), lost: make(map[pack.Name]bool)}
-	s.torn = make(map[string]pack.Name)
-	s.skimmed = make(map[pack.Name][]summary)
-	if s.cutter, err = chunk.NewCutter(s.format.Chunk, s.secret); err != nil {
+
+	s := &Store{
+		backend:  c.Backend,
+		keys:     c.Keys,
+		cache:    c.CacheDir,
+		log:      cmp.Or(c.Log, zap.NewNop()),
+		format:   cmp.Or(c.Format, DefaultFormat),
+		secret:   c.Keys.DeriveShared("backup chunks v1"),
+		covered:  make(map[pack.Name][]int),
+		skimmed:  make(map[pack.Name][]summary),
+		broken:   make(map[pack.Name]error),
+		lost:     make(map[pack.Name]bool),
+		torn:     make(map[string]pack.Name),
+		segments: newSegmentCache(),
+	}
+	s.cutter, err = chunk.NewCutter(s.format.Chunk, s.secret)
+	if err != nil {
 		return nil, fmt.Errorf("opening a repository: %w", err)
 	}
-	for _, kind := range []string{"index", "snapshots", "tombstones", "waited", "trees", writing} {
-		if s.cache == "" {
-			break
-		}
-		if err := os.MkdirAll(s.CacheFile(kind), 0o700); err != nil {
-			s.log.Warn("the cache folder cannot be used; everything is read from the storage", zap.Error(err))
-			s.cache = ""
-		}
+
+	if err := s.createCache(); err != nil {
+		s.log.Warn("the cache folder cannot be used; everything is read from the storage", zap.Error(err))
+		s.cache = ""
 	}
 	s.table = s.newTable()
 	s.nodes.Dir = s.CacheFile("trees")
 	s.nodes.Sum = s.Sum
 	return s, nil
+}
+
+// createCache creates a folder for each kind of cached object, if the Store has a cache.
+func (s *Store) createCache() error {
+	if s.cache == "" {
+		return nil
+	}
+	for _, kind := range []string{"index", "snapshots", "tombstones", "waited", "trees", writing} {
+		if err := os.MkdirAll(s.CacheFile(kind), 0o700); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (s *Store) newTable() *table.Table {
@@ -216,15 +246,18 @@ func (s *Store) PutCached(kind string, n pack.Name, sealed []byte) {
 	if s.cache == "" {
 		return
 	}
-	// The file is not synced. If a power cut damages it, it does not open, and is fetched again.
-	path := s.CacheFile(kind, n.String())
-	err := os.WriteFile(path+".new", sealed, 0o600)
-	if err == nil {
-		err = os.Rename(path+".new", path)
-	}
-	if err != nil {
+	if err := replaceFile(s.CacheFile(kind, n.String()), sealed); err != nil {
 		s.log.Warn("an object could not be cached", zap.String("kind", kind), zap.Error(err))
 	}
+}
+
+// replaceFile replaces a file of the cache. The file is not synced. If a power cut damages it, it does not open, and is
+// fetched again.
+func replaceFile(path string, data []byte) error {
+	if err := os.WriteFile(path+".new", data, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(path+".new", path)
 }
 
 // GetCached returns a cached object.
@@ -236,8 +269,8 @@ func (s *Store) GetCached(kind string, n pack.Name) ([]byte, bool) {
 	return sealed, err == nil
 }
 
-// CachedFor returns how long an object has been in the cache. It is 0 if the object is not there, or if the clock was set
-// back.
+// CachedFor returns how long an object has been in the cache. It is 0 if the object is not there, or if the clock was
+// set back.
 func (s *Store) CachedFor(kind string, n pack.Name) time.Duration {
 	info, err := os.Stat(s.CacheFile(kind, n.String()))
 	if err != nil {
@@ -251,9 +284,11 @@ func (s *Store) CachedNames(kind string) (all []pack.Name) {
 	if s.cache == "" {
 		return nil
 	}
+
+	// A file that is still being written has no valid name.
 	files, _ := os.ReadDir(s.CacheFile(kind))
 	for _, f := range files {
-		if n, err := pack.ParseName(f.Name()); err == nil { // skips files that are still being written
+		if n, err := pack.ParseName(f.Name()); err == nil {
 			all = append(all, n)
 		}
 	}
@@ -265,10 +300,12 @@ func (s *Store) TrimCache(kind string, names []pack.Name) {
 	if s.cache == "" {
 		return
 	}
+
 	keep := make(map[string]bool, len(names))
 	for _, n := range names {
 		keep[n.String()] = true
 	}
+
 	files, err := os.ReadDir(s.CacheFile(kind))
 	if err != nil {
 		return

@@ -44,9 +44,12 @@ func (s *Store) noteWriting(object string, sealed []byte) (done func()) {
 
 	file := s.CacheFile(writing, path.Base(object))
 	if err := durable.WriteFile(file, sealed, 0o600); err != nil {
-		s.log.Warn("if this write is interrupted, the target may need a repair", zap.String("object", object), zap.Error(err))
+		s.log.Warn("if this write is interrupted, the target may need a repair",
+			zap.String("object", object), zap.Error(err))
 	}
-	return func() { _ = os.Remove(file) } // MendTorn removes it otherwise
+
+	// After an error, RepairTorn removes the file.
+	return func() { _ = os.Remove(file) }
 }
 
 // noteListed records whether a listed document may be torn: it is empty, or the cache has it with another size.
@@ -71,8 +74,8 @@ func (s *Store) noteListed(dir string, n pack.Name, listed upstream.Info) {
 	}
 }
 
-// ErrBroken is an [report.ErrCorrupt] for a document that the disk cannot even open. After a check of the disk, or at the end
-// of an outage, it may be sound again.
+// ErrBroken is a [report.ErrCorrupt] for a document that the disk cannot even open. After a check of the disk, or at
+// the end of an outage, it may be intact again.
 var ErrBroken = fmt.Errorf("the disk cannot open it: %w", report.ErrCorrupt)
 
 // isBroken reports whether err comes from a torn document that the disk cannot even open.
@@ -83,14 +86,14 @@ func (s *Store) isBroken(object string, err error) bool {
 	return torn && isMediaError(err)
 }
 
-// RepairTorn writes the torn documents of the last listings again, if this machine has a copy. It reports whether it has
-// written any. Other torn documents stay, because another machine may have a copy.
+// RepairTorn writes the torn documents of the last listings again, if this machine has a copy. It reports whether it
+// has written any. Other torn documents stay, because another machine may have a copy.
 func (s *Store) RepairTorn(ctx context.Context) (written bool, err error) {
 	return s.repairTorn(ctx, func(string, pack.Name) bool { return false })
 }
 
-// RepairForBackup is like [Store.RepairTorn], but goes on if a damaged disk cannot replace a document. It fails only for a
-// cached index object, because the backup would build on it. A tombstone only makes a writer store more.
+// RepairForBackup is like [Store.RepairTorn], but goes on if a damaged disk cannot replace a document. It fails only
+// for a cached index object, because the backup would build on it. A tombstone only makes a writer store more.
 func (s *Store) RepairForBackup(ctx context.Context) (written bool, err error) {
 	return s.repairTorn(ctx, func(object string, n pack.Name) bool {
 		if object != IndexDir+n.String() {
@@ -102,16 +105,18 @@ func (s *Store) RepairForBackup(ctx context.Context) (written bool, err error) {
 }
 
 // repairTorn ends at the first error, unless it concerns only one document, and mayBreak accepts this document.
-func (s *Store) repairTorn(ctx context.Context, mayBreak func(object string, n pack.Name) bool) (written bool, err error) {
+func (s *Store) repairTorn(
+	ctx context.Context, mayBreak func(object string, n pack.Name) bool,
+) (written bool, err error) {
 	s.mu.Lock()
 	torn := maps.Clone(s.torn)
 	s.mu.Unlock()
 
 	for object, n := range torn {
-		mended, err := s.writeAgain(ctx, object, n)
+		repaired, err := s.writeAgain(ctx, object, n)
 		switch {
 		case err == nil:
-			written = written || mended
+			written = written || repaired
 		case concernsObject(ctx, err) && mayBreak(object, n):
 			s.log.Warn("a torn document cannot be written again", zap.String("object", object), zap.Error(err))
 		case isMediaError(err):
@@ -123,7 +128,8 @@ func (s *Store) repairTorn(ctx context.Context, mayBreak func(object string, n p
 
 	for _, n := range s.CachedNames(writing) {
 		if s.CachedFor(writing, n) > longestWrite {
-			_ = os.Remove(s.CacheFile(writing, n.String())) // the next call tries again
+			// After an error, the next call tries again.
+			_ = os.Remove(s.CacheFile(writing, n.String()))
 		}
 	}
 	return written, nil
@@ -141,7 +147,7 @@ func (s *Store) IntactCopy(dir string, n pack.Name) []byte {
 }
 
 // writeAgain replaces a document by this machine's copy, if the backend has it with another size.
-func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (mended bool, err error) {
+func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (repaired bool, err error) {
 	sealed := s.IntactCopy(path.Dir(object)+"/", n)
 	if sealed == nil {
 		return false, nil
@@ -200,8 +206,8 @@ func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 		}
 	}
 
-	// A file that cannot be described is listed as empty. The second round of requests tells a short outage from lasting
-	// damage.
+	// A file that cannot be described is listed as empty. The second round of requests tells a short outage from
+	// lasting damage.
 	err = s.List(ctx, PackDir, see)
 	if (err == nil && anyEmpty) || (err != nil && concernsObject(ctx, err)) {
 		err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
@@ -241,7 +247,10 @@ func concernsObject(ctx context.Context, err error) bool {
 
 // isMediaError reports whether a disk could not read or write a sector.
 func isMediaError(err error) bool {
-	const crc, ioDevice = syscall.Errno(23), syscall.Errno(1117) // ERROR_CRC and ERROR_IO_DEVICE
+	const (
+		crc      = syscall.Errno(23)   // ERROR_CRC
+		ioDevice = syscall.Errno(1117) // ERROR_IO_DEVICE
+	)
 	if runtime.GOOS == "windows" {
 		return errors.Is(err, crc) || errors.Is(err, ioDevice)
 	}
@@ -272,11 +281,11 @@ func (s *Store) setAbsent(absent map[pack.Name]int64) (indexed int) {
 	defer s.mu.Unlock()
 
 	// The packs of an interrupted run wait for the next index object, which must not describe the lost ones.
-	s.pending = slices.DeleteFunc(s.pending, func(rec *pack.Manifest) bool {
-		_, lost := absent[rec.Name]
+	s.pending = slices.DeleteFunc(s.pending, func(manifest *pack.Manifest) bool {
+		_, lost := absent[manifest.Name]
 		if lost {
-			s.lost[rec.Name] = true
-			delete(absent, rec.Name)
+			s.lost[manifest.Name] = true
+			delete(absent, manifest.Name)
 		}
 		return lost
 	})

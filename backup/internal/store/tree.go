@@ -12,7 +12,9 @@ import (
 )
 
 // node reads one node of a directory: a leaf with entries, or a branch that lists leaves. See [tree.Select] for keep.
-func (s *Store) node(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
+func (s *Store) node(
+	ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool,
+) ([]tree.Entry, []tree.Branch, error) {
 	data, err := s.NodeData(ctx, id)
 	if err != nil {
 		return nil, nil, err
@@ -25,11 +27,13 @@ func (s *Store) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
 	if data := s.CachedNode(id); data != nil {
 		return data, nil
 	}
+
 	data, err := s.Chunk(ctx, id, true)
-	if err == nil {
-		local.Keep(s.nodes.Dir, id, data)
+	if err != nil {
+		return nil, err
 	}
-	return data, err
+	local.Keep(s.nodes.Dir, id, data)
+	return data, nil
 }
 
 // CachedNode returns an encoded node from the cache folder; nil if it is not there.
@@ -102,15 +106,18 @@ func (s *Store) Child(ctx context.Context, dir chunk.ID, name string) (tree.Entr
 	if err != nil {
 		return tree.Entry{}, err
 	}
+
 	if leaves != nil {
 		n := 0
 		for n+1 < len(leaves) && leaves[n+1].First <= name {
 			n++
 		}
-		if entries, _, err = s.node(ctx, leaves[n].ID, nil); err != nil {
+		entries, _, err = s.node(ctx, leaves[n].ID, nil)
+		if err != nil {
 			return tree.Entry{}, err
 		}
 	}
+
 	for i := range entries {
 		if entries[i].Name == name {
 			return entries[i], nil
@@ -132,27 +139,31 @@ func (s *Store) Spans(ctx context.Context, e *tree.Entry) ([]Span, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := make([]Span, 0, len(ids)+len(e.Holes))
+
+	spans := make([]Span, 0, len(ids)+len(e.Holes))
 	holes := e.Holes
 	var at int64
-	for _, id := range ids {
+	addHoles := func() {
 		for len(holes) > 0 && holes[0].Off == at {
-			out = append(out, Span{Off: at, Len: holes[0].Len, Hole: true})
-			at, holes = at+holes[0].Len, holes[1:]
+			spans = append(spans, Span{Off: at, Len: holes[0].Len, Hole: true})
+			at += holes[0].Len
+			holes = holes[1:]
 		}
+	}
+
+	for _, id := range ids {
+		addHoles()
 		loc, err := s.Locate(ctx, id)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, Span{Off: at, Len: int64(loc.Len), ID: id})
+		spans = append(spans, Span{Off: at, Len: int64(loc.Len), ID: id})
 		at += int64(loc.Len)
 	}
-	for len(holes) > 0 && holes[0].Off == at {
-		out = append(out, Span{Off: at, Len: holes[0].Len, Hole: true})
-		at, holes = at+holes[0].Len, holes[1:]
-	}
+	addHoles()
+
 	if at != e.Size || len(holes) > 0 {
 		return nil, fmt.Errorf("content of %d bytes, want %d: %w", at, e.Size, report.ErrCorrupt)
 	}
-	return out, nil
+	return spans, nil
 }

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"sync"
 
 	"coffer/backup/internal/chunk"
@@ -34,6 +35,7 @@ func (w *Writer) Tree(id chunk.ID, node []byte) error {
 		return nil
 	}
 	w.added.Add(int64(len(node)))
+
 	t := &w.trees
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -45,6 +47,7 @@ func (w *Writer) Tree(id chunk.ID, node []byte) error {
 			}
 		}
 	}
+
 	t.raw = append(t.raw, node...)
 	t.seg.Chunks = append(t.seg.Chunks, pack.Chunk{ID: id, Len: uint32(len(node))})
 	return nil
@@ -55,19 +58,25 @@ func (t *treeBuffer) compress() {
 	if len(t.seg.Chunks) == 0 {
 		return
 	}
+
 	seg := t.seg
 	seg.Tree = true
 	body, compressed := t.compressor.Compress(t.raw)
-	seg.Compressed, seg.Stored = compressed, uint32(len(body))
-	t.ready = append(t.ready, treeSegment{seg, append([]byte(nil), body...)})
+	seg.Compressed = compressed
+	seg.Stored = uint32(len(body))
+	t.ready = append(t.ready, treeSegment{seg: seg, body: bytes.Clone(body)})
 	t.bytes += len(body)
-	t.seg, t.raw = pack.Segment{}, t.raw[:0]
+
+	t.seg = pack.Segment{}
+	t.raw = t.raw[:0]
 }
 
 // ship puts the compressed segments into a new pack, and gives the pack to a sender.
 func (t *treeBuffer) ship(w *Writer) error {
 	ready := t.ready
-	t.ready, t.bytes = nil, 0
+	t.ready = nil
+	t.bytes = 0
+
 	p, err := w.take()
 	if err != nil {
 		return err
@@ -83,17 +92,20 @@ func (t *treeBuffer) flush(w *Writer) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.compress()
+
 	w.mu.Lock()
 	room := w.current == nil || w.current.size+t.bytes <= w.store.format.PackSize
 	w.mu.Unlock()
 	if !room {
 		return t.ship(w)
 	}
+
 	for _, x := range t.ready {
 		if err := w.append(x.seg, x.body); err != nil {
 			return err
 		}
 	}
-	t.ready, t.bytes = nil, 0
+	t.ready = nil
+	t.bytes = 0
 	return nil
 }

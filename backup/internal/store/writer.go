@@ -52,7 +52,7 @@ func (j *Job) Add(data []byte, out *chunk.ID, done Done) {
 	if out == nil {
 		out = new(chunk.ID)
 	}
-	j.chunks = append(j.chunks, piece{len(j.raw), len(data), out, done})
+	j.chunks = append(j.chunks, piece{off: len(j.raw), len: len(data), id: out, done: done})
 	j.raw = append(j.raw, data...)
 }
 
@@ -95,10 +95,19 @@ func (s *Store) NewWriter(ctx context.Context) *Writer { return s.NewRewriter(ct
 
 // NewRewriter is like NewWriter, for a prune that is about to remove packs. It stores the chunks of these packs again.
 func (s *Store) NewRewriter(ctx context.Context, packs map[pack.Name]bool) *Writer {
-	w := &Writer{store: s, except: packs, claims: make(map[chunk.ID]struct{}), working: newWorkCount(), uploading: newWorkCount(),
-		jobs: make(chan *Job, s.Workers()), full: make(chan *openPack), free: make(chan *bytes.Buffer, uploads)}
+	w := &Writer{
+		store:     s,
+		except:    packs,
+		jobs:      make(chan *Job, s.Workers()),
+		full:      make(chan *openPack),
+		free:      make(chan *bytes.Buffer, uploads),
+		claims:    make(map[chunk.ID]struct{}),
+		working:   newWorkCount(),
+		uploading: newWorkCount(),
+	}
 	w.trees.compressor = pack.NewCompressor()
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
+
 	for range uploads {
 		w.free <- new(bytes.Buffer)
 		w.senders.Go(func() { w.Fail(w.send()) })
@@ -165,24 +174,27 @@ func (w *Writer) Finish() error {
 	if w.ctx.Err() == nil {
 		w.Fail(w.flush())
 	}
+
 	close(w.full)
 	w.senders.Wait()
 	if w.ctx.Err() == nil {
 		w.Fail(w.publish(1, 0))
 	}
+
 	err := context.Cause(w.ctx)
 	w.cancel(nil)
 	return err
 }
 
+// work is the loop of a worker. It hashes the chunks of each job, and stores the new chunks.
 func (w *Writer) work() error {
-	h := w.store.Hasher()
-	z := pack.NewCompressor()
+	hasher := w.store.Hasher()
+	compressor := pack.NewCompressor()
 	for j := range w.jobs {
 		for _, p := range j.chunks {
-			*p.id = h.Sum(j.raw[p.off : p.off+p.len])
+			*p.id = hasher.Sum(j.raw[p.off : p.off+p.len])
 		}
-		if err := w.storeJob(j, z); err != nil {
+		if err := w.storeJob(j, compressor); err != nil {
 			return err
 		}
 		for _, p := range j.chunks {
@@ -193,6 +205,7 @@ func (w *Writer) work() error {
 				return err
 			}
 		}
+
 		*j = Job{raw: j.raw[:0]}
 		jobs.Put(j)
 		w.working.add(-1)
@@ -201,8 +214,9 @@ func (w *Writer) work() error {
 }
 
 // storeJob stores the new chunks of a job as one segment.
-func (w *Writer) storeJob(j *Job, z *pack.Compressor) error {
-	seg := pack.Segment{}
+func (w *Writer) storeJob(j *Job, compressor *pack.Compressor) error {
+	// Move the new chunks together, to the front of the job.
+	var seg pack.Segment
 	at := 0
 	for _, p := range j.chunks {
 		if !w.claim(*p.id) {
@@ -217,10 +231,11 @@ func (w *Writer) storeJob(j *Job, z *pack.Compressor) error {
 	if at == 0 && len(seg.Chunks) == 0 {
 		return nil
 	}
+
 	w.added.Add(int64(at))
 	body := j.raw[:at]
 	if !j.flat {
-		body, seg.Compressed = z.Compress(body)
+		body, seg.Compressed = compressor.Compress(body)
 	}
 	return w.append(seg, body)
 }
@@ -240,17 +255,13 @@ func (w *Writer) claim(id chunk.ID) bool {
 func (w *Writer) append(seg pack.Segment, body []byte) error {
 	seg.Stored = uint32(len(body))
 	for {
-		w.mu.Lock()
-		p := w.current
-		if p != nil && p.fits(w.store.format.PackSize, &seg, len(body)) {
-			p.add(seg, body)
-			w.mu.Unlock()
+		added, full := w.tryAppend(seg, body)
+		if added {
 			return nil
 		}
-		w.current = nil
-		w.mu.Unlock()
-		if p != nil {
-			if err := w.ship(p); err != nil {
+
+		if full != nil {
+			if err := w.ship(full); err != nil {
 				return err
 			}
 		}
@@ -258,6 +269,21 @@ func (w *Writer) append(seg pack.Segment, body []byte) error {
 			return err
 		}
 	}
+}
+
+// tryAppend adds a segment to the open pack, if there is one. If the segment does not fit, tryAppend returns the full
+// pack, which the caller must ship.
+func (w *Writer) tryAppend(seg pack.Segment, body []byte) (added bool, full *openPack) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	p := w.current
+	if p != nil && p.fits(w.store.format.PackSize, &seg, len(body)) {
+		p.add(seg, body)
+		return true, nil
+	}
+	w.current = nil
+	return false, p
 }
 
 // open begins a new pack, unless another worker has done so.
@@ -286,6 +312,7 @@ func (w *Writer) take() (*openPack, error) {
 	}
 }
 
+// ship waits until a sender takes the pack.
 func (w *Writer) ship(p *openPack) error {
 	w.uploading.add(1)
 	select {
@@ -301,16 +328,19 @@ func (w *Writer) flush() error {
 	if err := w.trees.flush(w); err != nil {
 		return err
 	}
+
 	w.mu.Lock()
 	p := w.current
 	w.current = nil
 	w.mu.Unlock()
-	if p == nil || p.size == 0 && len(p.manifest.Segments) == 0 {
+
+	if p == nil || len(p.manifest.Segments) == 0 {
 		return nil
 	}
 	return w.ship(p)
 }
 
+// send is the loop of a sender. It seals and uploads each full pack.
 func (w *Writer) send() error {
 	for p := range w.full {
 		if err := p.seal(w.store.keys); err != nil {
@@ -319,6 +349,7 @@ func (w *Writer) send() error {
 		if err := w.store.putPack(w.ctx, p.manifest.Name, p.out.Bytes()); err != nil {
 			return err
 		}
+
 		w.uploaded.Add(int64(p.out.Len()))
 		w.packs.Add(1)
 		w.notePackStored(p.manifest)
@@ -331,6 +362,7 @@ func (w *Writer) send() error {
 	return nil
 }
 
+// notePackStored adds a durable pack to the table, and then releases the claims of its chunks.
 func (w *Writer) notePackStored(r *pack.Manifest) {
 	w.store.notePackStored(r)
 	w.mu.Lock()
@@ -352,24 +384,26 @@ func (w *Writer) publish(packs, chunks int) error {
 // workCount counts unfinished jobs or packs. Its method wait blocks until the count is 0.
 type workCount struct {
 	n    *atomic.Int64
-	none chan struct{}
+	none chan struct{} // wakes wait when the count reaches 0
 }
 
-func newWorkCount() workCount { return workCount{new(atomic.Int64), make(chan struct{}, 1)} }
+func newWorkCount() workCount {
+	return workCount{n: new(atomic.Int64), none: make(chan struct{}, 1)}
+}
 
-func (i workCount) add(n int64) {
-	if i.n.Add(n) == 0 {
+func (c workCount) add(n int64) {
+	if c.n.Add(n) == 0 {
 		select {
-		case i.none <- struct{}{}:
+		case c.none <- struct{}{}:
 		default:
 		}
 	}
 }
 
-func (i workCount) wait(ctx context.Context) error {
-	for i.n.Load() > 0 {
+func (c workCount) wait(ctx context.Context) error {
+	for c.n.Load() > 0 {
 		select {
-		case <-i.none:
+		case <-c.none:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
