@@ -103,9 +103,6 @@ func automounted(n *dirNode, dir tree.SourceDir, e *tree.Entry, dev uint64) uint
 	return disk.Device()
 }
 
-// ErrUnmounted means that the path is suddenly empty, or is not a mount point any more.
-var ErrUnmounted = errors.New("its disk may not be mounted")
-
 // checkMounted returns an error for a path that was a mount point and is not one any more.
 func (s *scanner) checkMounted(root *dirNode, prev *tree.Entry) error {
 	wasMounted := prev != nil && prev.Flags&tree.Mounted != 0
