@@ -67,6 +67,7 @@ func (r *repository) Walk(_ context.Context, s *snapshot.Snapshot, name string, 
 func parse(t *testing.T, lines []string) []Backup {
 	var all []Backup
 	repos := make(map[string]*repository)
+
 	for i, line := range lines {
 		words := strings.Fields(line)
 		if repos[words[0]] == nil {
@@ -121,6 +122,7 @@ func parse(t *testing.T, lines []string) []Backup {
 		}
 		all = append(all, b)
 	}
+
 	return all
 }
 

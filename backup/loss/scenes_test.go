@@ -108,6 +108,7 @@ func TestScenes(t *testing.T) {
 			behindHeader(m, fmt.Sprintf(album, n))
 		}},
 	}
+
 	for _, scene := range scenes {
 		t.Run(scene.name, func(t *testing.T) {
 			t.Parallel()

@@ -15,9 +15,11 @@ func TestApplyReadOnly(t *testing.T) {
 	if !testuser.Alone(t, testuser.NotRoot...) {
 		return
 	}
+
 	dir := t.TempDir()
 	acl := []byte("\x02\x00\x00\x00" + // only the owner may read
 		"\x01\x00\x04\x00\xff\xff\xff\xff" + "\x04\x00\x00\x00\xff\xff\xff\xff" + "\x10\x00\x04\x00\xff\xff\xff\xff" + "\x20\x00\x00\x00\xff\xff\xff\xff")
+
 	for _, typ := range []tree.Type{tree.File, tree.Dir} {
 		e := &tree.Entry{Name: "x", Type: typ, Mode: 0o440, Xattrs: []tree.Xattr{{Name: aclPrefix + "access", Value: acl}, {Name: "user.from", Value: []byte("there")}}}
 		d, err := Open(dir)
@@ -50,6 +52,7 @@ func TestApplyReadOnly(t *testing.T) {
 			t.Errorf("%s still has %v, %v", path, got.Xattrs, err)
 		}
 	}
+
 	if err := os.Chmod(dir, 0o700); err != nil { // so that it can be removed
 		t.Fatal(err)
 	}

@@ -18,17 +18,20 @@ func TestNamesOfReplacedFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
+
 	path := func(i int) string { return filepath.Join(dir, fmt.Sprintf("%0200d", i)) }
 	for i := range files {
 		if err := os.WriteFile(path(i), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	d, err := Open(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer d.Close()
+
 	for range 10 {
 		stop, stopped := make(chan struct{}), make(chan struct{})
 		go func() {

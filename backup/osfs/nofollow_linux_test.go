@@ -24,6 +24,7 @@ func TestApplyFollowsNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer d.Close()
+
 	e := &tree.Entry{Name: "fifo", Type: tree.FIFO, Mode: 0o666, UID: uint32(os.Geteuid()), GID: uint32(os.Getegid())}
 	if err := d.Apply(e.Name, e); err == nil {
 		t.Error("a symlink is taken for a FIFO")
@@ -31,6 +32,7 @@ func TestApplyFollowsNothing(t *testing.T) {
 	if st, err := os.Stat(victim); err != nil || st.Mode().Perm() != 0o600 {
 		t.Errorf("the target of the symlink has mode %v, %v; want 0600", st.Mode(), err)
 	}
+
 	if err := os.Remove(filepath.Join(dir, "fifo")); err != nil {
 		t.Fatal(err)
 	}

@@ -21,11 +21,13 @@ func TestHiddenOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		var e tree.Entry
-		if fill(&e, &st); st.Uid != overflowID || e.UID != UnknownID || e.GID != UnknownID {
+		fill(&e, &st)
+		if st.Uid != overflowID || e.UID != UnknownID || e.GID != UnknownID {
 			t.Errorf("the kernel reports owner %d, and the entry has %d and %d", st.Uid, e.UID, e.GID)
 		}
 		return
 	}
+
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o644); err != nil {
 		t.Fatal(err)
@@ -33,6 +35,7 @@ func TestHiddenOwner(t *testing.T) {
 	if err := os.Chown(file, 12, 44); err != nil {
 		t.Fatal(err)
 	}
+
 	cmd := exec.Command(os.Args[0], "-test.run=^TestHiddenOwner$")
 	cmd.Env = append(os.Environ(), "COFFER_TEST_FILE="+file)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWUSER,
@@ -41,6 +44,7 @@ func TestHiddenOwner(t *testing.T) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+
 	fd, err := unix.Open(file, unix.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -31,7 +31,7 @@ func TestHoldLog(t *testing.T) {
 	for n := 0; ; n++ {
 		app.Do("pragma wal_checkpoint;" + testsqlite.Update)
 		now, _ := d.ReadSmall("db-wal", 32)
-		if overwritten := !bytes.Equal(first, now); overwritten && n < 2 || n == 200 {
+		if overwritten := !bytes.Equal(first, now); (overwritten && n < 2) || n == 200 {
 			t.Fatalf("overwritten: %t, after %d updates", overwritten, n)
 		} else if overwritten {
 			return

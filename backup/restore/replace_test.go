@@ -34,11 +34,15 @@ func TestSaveAndKill(t *testing.T) {
 	f.write(map[string]string{"doc": "saved"})
 	f.backup()
 	defer func() { beforeMove = func() {} }()
+
 	const never = 10 // more than the number of steps
 	for _, disk := range disks(t) {
 		for _, before := range []map[string]string{{"doc": "mine"}, {}} {
 			for i := range (never + 1) * (never + 1) {
-				save, kill, steps, saved := i/(never+1), i%(never+1), 0, false
+				save := i / (never + 1)
+				kill := i % (never + 1)
+				steps := 0
+				saved := false
 				f.dir = filepath.Join(disk, fmt.Sprint(len(before), i))
 				must(t, errors.Join(os.RemoveAll(f.record), os.Mkdir(f.dir, 0o755)))
 				f.write(before)
@@ -48,7 +52,8 @@ func TestSaveAndKill(t *testing.T) {
 						f.write(map[string]string{"doc.new": "the edit"})
 						saved = os.Rename(filepath.Join(f.dir, "doc.new"), filepath.Join(f.dir, "doc")) == nil
 					}
-					if steps++; steps == kill+1 {
+					steps++
+					if steps == kill+1 {
 						close(ended)
 						select {}
 					}

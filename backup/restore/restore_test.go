@@ -166,7 +166,11 @@ func TestUndoCommand(t *testing.T) {
 		path, command string
 		more          bool
 	}{{"a", "1", true}, {"b", "1", true}, {"dir", "1", false}, {"dir", "2", false}, {"a", "", false}} {
-		f.restore(func(o *Options) { o.Paths, o.Command, o.More = []string{step.path}, step.command, step.more })
+		f.restore(func(o *Options) {
+			o.Paths = []string{step.path}
+			o.Command = step.command
+			o.More = step.more
+		})
 	}
 	if info, err := os.Stat(filepath.Join(f.dir, "dir/same")); err != nil || info.Mode() != 0o644 || info.ModTime().Equal(then) {
 		t.Errorf("restored: %+v, %v", info, err)
@@ -440,7 +444,7 @@ func TestSplitPack(t *testing.T) {
 				seen[w.off], segments[w.Segment] = true, i
 			}
 		}
-		if len(seen) != 20 || len(parts) > n || n > 1 && len(parts) < 2 {
+		if len(seen) != 20 || len(parts) > n || (n > 1 && len(parts) < 2) {
 			t.Errorf("%d parts wanted: got %d with %d chunks", n, len(parts), len(seen))
 		}
 	}

@@ -92,7 +92,8 @@ func TestDatabaseKilled(t *testing.T) {
 	for kill, killed := 0, true; killed; kill++ {
 		steps, ended := 0, make(chan bool)
 		beforeMove = func() {
-			if steps++; steps > kill {
+			steps++
+			if steps > kill {
 				ended <- true
 				select {}
 			}

@@ -44,7 +44,9 @@ func past(t *testing.T, p string) {
 // back, although they look like restored files.
 func TestUndoTwice(t *testing.T) {
 	f := newFixture(t)
-	link, edited, equal := filepath.Join(f.dir, "link"), filepath.Join(f.dir, "edited"), filepath.Join(f.dir, "equal")
+	link := filepath.Join(f.dir, "link")
+	edited := filepath.Join(f.dir, "edited")
+	equal := filepath.Join(f.dir, "equal")
 	f.write(map[string]string{"edited": "saved", "equal": "saved"})
 	must(t, os.Symlink("saved", link))
 	past(t, link)
@@ -173,7 +175,8 @@ func TestKilledRestore(t *testing.T) {
 			stopped, done := make(chan bool), make(chan bool)
 			left := files
 			f.backend.before = func() {
-				if left--; left < 0 {
+				left--
+				if left < 0 {
 					close(stopped)
 					select {}
 				}
@@ -191,7 +194,7 @@ func TestKilledRestore(t *testing.T) {
 					t.Errorf("restored %q, %v", got, err)
 				}
 			}
-			if rep, err := Undo(f.record); err != nil && !errors.Is(err, ErrNoUndo) || len(rep.Failed) > 0 {
+			if rep, err := Undo(f.record); (err != nil && !errors.Is(err, ErrNoUndo)) || len(rep.Failed) > 0 {
 				t.Errorf("undo: %v, %v", rep.Failed, err)
 			}
 			sameState(t, f.dir, before)

@@ -311,7 +311,11 @@ func TestNewlyLeftOut(t *testing.T) {
 	for _, name := range []string{"grows", "a.iso", "old.tmp", "cache/x", "dir/film", "kept"} {
 		f.write(name, "x")
 	}
-	rules := func(o *Options) { o.Exclude, o.ExcludeLarger, o.ExcludeCaches = []string{"*.tmp"}, 10, true }
+	rules := func(o *Options) {
+		o.Exclude = []string{"*.tmp"}
+		o.ExcludeLarger = 10
+		o.ExcludeCaches = true
+	}
 	if r := f.scan(rules); len(r.Report.LeftOut) > 0 {
 		t.Errorf("the first scan reports files as newly left out: %q", r.Report.LeftOut)
 	}
@@ -377,6 +381,7 @@ func TestCheckpoint(t *testing.T) {
 	half := &sourceFile{data: long, size: 1, opened: make(chan struct{}), goOn: make(chan struct{})}
 	now := &source{files: map[string]*sourceFile{"a/first": sized("new", 99), "b/a": sized("new", 99), "b/half": half,
 		"b/later": sized("new", 99), "c/x": sized("new", 99), "d/new": sized("new", 99)}}
+
 	var k kept
 	stop, ended := make(chan struct{}), make(chan error)
 	go func() {
@@ -391,6 +396,7 @@ func TestCheckpoint(t *testing.T) {
 		ended <- err
 	}()
 	<-half.opened // its reader waits until the run ends, and must not delay the checkpoints
+
 	r := <-k.results
 	files := f.files(r)
 	for files["a/first"] != "new" || files["b/a"] != "new" { // the other reader may still be busy with one of them
@@ -400,6 +406,7 @@ func TestCheckpoint(t *testing.T) {
 	if !r.Incomplete || files["b/half"] != "old" {
 		t.Errorf("checkpoint: %.40q", files)
 	}
+
 	go func() {
 		for range k.results {
 		}
@@ -408,6 +415,7 @@ func TestCheckpoint(t *testing.T) {
 	if err := <-ended; !errors.Is(err, report.ErrStopped) {
 		t.Fatalf("stopped: %v", err)
 	}
+
 	left := int64(len(long))
 	beside, err := f.st.FileIDs(t.Context(), &tree.Entry{Flags: tree.Indirect, Content: r.Beside})
 	if err != nil {
@@ -415,10 +423,12 @@ func TestCheckpoint(t *testing.T) {
 	}
 	for _, id := range beside {
 		b, err := f.st.Chunk(t.Context(), id, false)
-		if left -= int64(len(b)); err != nil {
+		left -= int64(len(b))
+		if err != nil {
 			t.Errorf("a chunk of the half-read file is missing: %v", err)
 		}
 	}
+
 	f.last = r
 	half.opened = nil
 	r = f.scan(from(now))
@@ -442,6 +452,7 @@ func TestChangedFirst(t *testing.T) {
 	must(t, err)
 	defer top.Close()
 	slow := &slowDir{osDir{top}, make(chan struct{}), make(chan struct{}, 300)}
+
 	var k kept
 	changes := make(chan []string, 2)
 	done := make(chan *Result)
@@ -464,6 +475,7 @@ func TestChangedFirst(t *testing.T) {
 	}()
 	<-slow.reading
 	<-slow.reading // all readers are busy
+
 	f.write("a/passed", "new")
 	f.write("z/deep/letter", "new")
 	changes <- []string{filepath.Join(f.src, "a/passed"), filepath.Join(f.src, "z/deep/letter"), "/elsewhere"}
@@ -478,6 +490,7 @@ func TestChangedFirst(t *testing.T) {
 			t.Fatalf("a later checkpoint lacks the new files: %.40q", files)
 		}
 	}
+
 	close(slow.goOn)
 	go func() {
 		for range k.results {
@@ -500,6 +513,7 @@ func TestChangedIsUnreadable(t *testing.T) {
 	top, err := osfs.Open(f.src)
 	must(t, err)
 	defer top.Close()
+
 	secret := filepath.Join(f.src, "0/secret")
 	changes := make(chan []string)
 	source := enteredDir{osDir{top}, func() { // the run has passed "0"
@@ -518,6 +532,7 @@ func TestChangedIsUnreadable(t *testing.T) {
 			}
 		}
 	})
+
 	if len(r.Report.Failed) != 1 || r.Report.Failed[0].Path != secret || !r.Partial {
 		t.Errorf("partial: %v, failed: %v", r.Partial, r.Report.Failed)
 	}

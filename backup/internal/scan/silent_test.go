@@ -63,7 +63,9 @@ type sleepyFile struct {
 }
 
 func (f *sleepyFile) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
-	out.Mode, out.Size, out.Mtime = 0o644, uint64(len(f.name)), 1
+	out.Mode = 0o644
+	out.Size = uint64(len(f.name))
+	out.Mtime = 1
 	if kind := f.disk.hangs.Load(); kind == "open" || kind == "read" {
 		out.Mtime = 2 // so that the scan reads the file
 	}

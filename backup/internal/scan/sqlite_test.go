@@ -47,7 +47,8 @@ func (f *fixture) meanwhile(attempts int, write func()) func(*Options) {
 	f.Cleanup(func() { d.Close() })
 	return func(o *Options) {
 		o.Files = busyDir{osDir{d}, func() {
-			if attempts--; attempts >= 0 {
+			attempts--
+			if attempts >= 0 {
 				write()
 			}
 		}}
@@ -154,7 +155,8 @@ func TestBusyDatabase(t *testing.T) {
 	// The limit of the file size kills the app while it writes two databases.
 	out, _ := exec.Command("prlimit", "--core=0", "--fsize=500000", "sqlite3", db, "attach '"+db+"2' as b; create table b.t(n);",
 		"begin; insert into b.t values(1); update t set n = 7 where i in (1, 3000); commit;").CombinedOutput()
-	if f.wantRows(f.scan(), "ok 3000|1", 1); len(out) > 0 {
+	f.wantRows(f.scan(), "ok 3000|1", 1)
+	if len(out) > 0 {
 		t.Errorf("sqlite3: %s", out)
 	}
 }
