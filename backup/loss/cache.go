@@ -172,20 +172,21 @@ func (c *Cache) load(history, source string) (record, bool) {
 // read is like load, and also returns the content of the file. The caller holds mu.
 func (c *Cache) read(history, source string) (r record, raw []byte, ok bool) {
 	var saved record
+	inFile := false
 	if c.Dir != "" {
 		raw, _ = os.ReadFile(c.file(source))
-		ok = store.Decoding.Unmarshal(raw, &saved) == nil && saved.History == history
+		inFile = store.Decoding.Unmarshal(raw, &saved) == nil && saved.History == history
 	}
 
 	r, inMemory := c.unsaved[source]
 	switch {
 	case inMemory && r.History == history:
 		r.List = slices.Clone(r.List)
-		if ok {
+		if inFile {
 			r = saved.merge(r)
 		}
 		return r, raw, true
-	case ok:
+	case inFile:
 		return saved, raw, true
 	}
 	return record{History: history}, nil, false
@@ -230,15 +231,19 @@ func (c *Cache) write(source string, r record, before []byte) error {
 
 	file := c.file(source)
 	temp := file + "." + rand.Text()
-	err = os.WriteFile(temp, raw, 0o600)
-	if err == nil {
-		err = os.Rename(temp, file)
-	}
-	if err != nil {
+	if err := replaceFile(file, temp, raw); err != nil {
 		// Without the old file, other processes read the snapshots instead of an outdated record.
 		return errors.Join(err, os.RemoveAll(temp), os.RemoveAll(file))
 	}
 	return nil
+}
+
+// replaceFile writes data to the file temp, and renames it to file.
+func replaceFile(file, temp string, data []byte) error {
+	if err := os.WriteFile(temp, data, 0o600); err != nil {
+		return err
+	}
+	return os.Rename(temp, file)
 }
 
 func (c *Cache) file(source string) string {

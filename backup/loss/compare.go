@@ -233,7 +233,8 @@ func isLog(name string, entries []tree.Entry) bool {
 }
 
 func contains(entries []tree.Entry, name string) bool {
-	_, found := slices.BinarySearchFunc(entries, name, func(e tree.Entry, name string) int { return strings.Compare(e.Name, name) })
+	byName := func(e tree.Entry, name string) int { return strings.Compare(e.Name, name) }
+	_, found := slices.BinarySearchFunc(entries, name, byName)
 	return found
 }
 

@@ -62,23 +62,10 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 		keys[g.content.Key] = true
 	}
 
-	// A file in a present backup with the same key is no copy, because its contents would have matched. If such a backup
-	// cannot be read, no file counts as a copy.
-	type version struct {
-		file  content
-		mtime tree.Time
-	}
-	different := make(map[version]bool)
-	for _, b := range present {
-		err := b.eachFile(ctx, "/", &b.Root, func(_ string, e *tree.Entry) {
-			c := copyOf(contentOf(e, onDisk), b.Key)
-			if _, wanted := copied[c]; wanted {
-				different[version{file: c, mtime: e.Mtime}] = true
-			}
-		})
-		if err != nil {
-			clear(copied)
-		}
+	different, err := otherFiles(ctx, present, copied)
+	if err != nil {
+		// If a present backup cannot be read, no file counts as a copy.
+		clear(copied)
 	}
 
 	// A share that hangs ignores ctx, so the search runs in a goroutine that may be left behind.
@@ -96,7 +83,7 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 
 				// With another key, only its age shows that a file is no copy.
 				tooOld := key != j.now.Key && e.Mtime.Sec < written[c]
-				if wanted && !tooOld && !different[version{file: c, mtime: e.Mtime}] {
+				if wanted && !tooOld && !different[fileVersion{file: c, mtime: e.Mtime}] {
 					copied[c] = true
 				}
 			}
@@ -111,4 +98,28 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 		moved[g.Path] = g.content.Size > 0 && (copied[copyOf(g.content, g.content.Key)] || s.has(g.content))
 	}
 	return moved
+}
+
+// fileVersion is a result of [copyOf], with the time of the file.
+type fileVersion struct {
+	file  content
+	mtime tree.Time
+}
+
+// otherFiles returns the files in backups that look like one of the keys of copies. They are no copies: they have the
+// same key as the original, so their contents would have matched.
+func otherFiles(ctx context.Context, backups []Side, copies map[content]bool) (map[fileVersion]bool, error) {
+	others := make(map[fileVersion]bool)
+	for _, b := range backups {
+		err := b.eachFile(ctx, "/", &b.Root, func(_ string, e *tree.Entry) {
+			c := copyOf(contentOf(e, onDisk), b.Key)
+			if _, wanted := copies[c]; wanted {
+				others[fileVersion{file: c, mtime: e.Mtime}] = true
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return others, nil
 }

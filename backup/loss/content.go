@@ -92,7 +92,12 @@ func (s *search) see(name string, e *tree.Entry) {
 
 // hasAt reports whether a wanted content is at a path that fits accepts.
 func (s *search) hasAt(c content, fits func(name string) bool) bool {
-	return slices.ContainsFunc(c.marks(s.key), func(mark content) bool { return slices.ContainsFunc(s.found[mark], fits) })
+	for _, mark := range c.marks(s.key) {
+		if slices.ContainsFunc(s.found[mark], fits) {
+			return true
+		}
+	}
+	return false
 }
 
 func (s *search) has(c content) bool { return s.hasAt(c, func(string) bool { return true }) }

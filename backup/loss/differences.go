@@ -28,7 +28,8 @@ func (d *differences) add(old, fresh tree.Listing) {
 			continue
 		}
 
-		// A log is recognised by its database, which may be unchanged. The comparison of such directories is not shortened.
+		// A log is recognised by its database, which may be unchanged. The comparison of such directories is not
+		// shortened.
 		if before != nil && isLogName(before.Name) {
 			return
 		}

@@ -78,7 +78,8 @@ func (f Found) Below(dir string) Found {
 	for _, file := range f.Lost {
 		renamed[file.Renamed] = true
 	}
-	f.Noise = slices.DeleteFunc(slices.Clone(f.Noise), func(file File) bool { return outside(file) && !renamed[file.Path] })
+	unrelated := func(file File) bool { return outside(file) && !renamed[file.Path] }
+	f.Noise = slices.DeleteFunc(slices.Clone(f.Noise), unrelated)
 	return f
 }
 
@@ -97,7 +98,8 @@ func Find(ctx context.Context, q Query) (Found, error) {
 		return b.Single || (!everything && !b.Order().Before(q.Now.Order()))
 	})
 	sortSides(backups)
-	first, hasLastGood := slices.BinarySearchFunc(backups, q.Loss.From, func(b Side, t time.Time) int { return b.Order().Compare(t) })
+	byOrder := func(b Side, t time.Time) int { return b.Order().Compare(t) }
+	first, hasLastGood := slices.BinarySearchFunc(backups, q.Loss.From, byOrder)
 
 	// If a backup of the loss is not here, only the number of files shows that the others have them all.
 	found, err := q.find(ctx, backups[first:])
@@ -107,6 +109,7 @@ func Find(ctx context.Context, q Query) (Found, error) {
 		return found, err
 	}
 
+	// The last good backup is not here, so the last complete backup before it stands in.
 	for i, b := range slices.Backward(backups[:first]) {
 		if !b.Incomplete {
 			found, err = q.find(ctx, backups[i:])
@@ -124,7 +127,8 @@ func (q *Query) haveAll(ctx context.Context, backups []Side, found Found) bool {
 	}
 
 	// Files may have come back since they were counted. So count them as of the first backup that reports the loss.
-	i := slices.IndexFunc(backups, func(b Side) bool { return !b.Incomplete && b.Loss.Open() && b.Loss.To.Equal(q.Loss.To) })
+	reports := func(b Side) bool { return !b.Incomplete && b.Loss.Open() && b.Loss.To.Equal(q.Loss.To) }
+	i := slices.IndexFunc(backups, reports)
 	if i < 0 {
 		return false
 	}
@@ -166,6 +170,7 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 	}
 	f.takenVersions = sync.OnceValue(func() map[string]tree.Time { return f.taken(ctx, backups) })
 
+	// backups[:end] belong to the loss.
 	end := len(backups)
 	for end > 1 && backups[end-1].Order().After(q.Loss.To) {
 		end--
@@ -228,6 +233,7 @@ func (f *finder) isSound(g Gone) bool { return g.content.Size > 0 && !(g.noise &
 // compareAll calls use for the gone files of each backup except the first.
 func (f *finder) compareAll(ctx context.Context, backups []Side, visits func(string) bool, use func(Gone, Side)) {
 	// Most directories are the same in many backups. The newest backup comes first, so it stands for the others.
+	// Inherited backups have a set of their own, because their files go in another way.
 	compared := map[bool]map[directory]bool{false: {}, true: {}}
 	for i := len(backups) - 1; i > 0; i-- {
 		b := backups[i]
@@ -258,10 +264,19 @@ func lastBegin(backups []Side) time.Time {
 	return time.Time{}
 }
 
+// inherited reports whether the files that only b has are absent, because an earlier machine has made b.
 func (f *finder) inherited(b Side) bool { return f.Loss.Absent && b.History != f.Now.History }
 
+// compare returns the files of b that are gone now. visits and compared are as in [comparison].
 func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, compared map[directory]bool) []Gone {
-	c := &comparison{old: b, fresh: f.Now, inherited: f.inherited(b), mountsMayGo: f.MountsMayGo, visits: visits, compared: compared}
+	c := &comparison{
+		old:         b,
+		fresh:       f.Now,
+		inherited:   f.inherited(b),
+		mountsMayGo: f.MountsMayGo,
+		visits:      visits,
+		compared:    compared,
+	}
 
 	// A new machine has compared its files only with the garbled ones, so it cannot know yet whether they are old.
 	c.tooOld = f.olderThanTaken
@@ -367,26 +382,7 @@ func (f *finder) result(ctx context.Context) (Found, error) {
 	files, copies, err := f.withoutMoved(ctx, files)
 
 	var found Found
-	var rest []File
-	scopes := make(map[string]bool)
-	for _, file := range files {
-		hasCopy := file.Kind == Deleted && copies.has(file.content)
-		if file.Counted && !hasCopy {
-			found.Lost = append(found.Lost, file)
-			scopes[file.scope()] = true
-		} else {
-			rest = append(rest, file)
-		}
-	}
-
-	for _, file := range rest {
-		// Programs replace their own files by noise, too, but not under the old name.
-		keepsName := file.Renamed == "" || strings.HasPrefix(file.Renamed, file.Path)
-		byRansomware := file.Kind == Garbled && f.Loss.Garbled && keepsName
-		if byRansomware || file.Kind == Absent || (file.Kind == Deleted && scopes[file.scope()]) {
-			found.Along = append(found.Along, file)
-		}
-	}
+	found.Lost, found.Along = f.classify(files, copies)
 
 	back := make(map[string]bool)
 	for _, file := range slices.Concat(found.Lost, found.Along) {
@@ -403,6 +399,31 @@ func (f *finder) result(ctx context.Context) (Found, error) {
 		}
 	}
 	return found, err
+}
+
+// classify returns those of files that are lost, and those that went along with them. copies is as in withoutMoved.
+func (f *finder) classify(files []File, copies *search) (lost, along []File) {
+	var rest []File
+	scopes := make(map[string]bool)
+	for _, file := range files {
+		hasCopy := file.Kind == Deleted && copies.has(file.content)
+		if file.Counted && !hasCopy {
+			lost = append(lost, file)
+			scopes[file.scope()] = true
+		} else {
+			rest = append(rest, file)
+		}
+	}
+
+	for _, file := range rest {
+		// Programs replace their own files by noise, too, but not under the old name.
+		keepsName := file.Renamed == "" || strings.HasPrefix(file.Renamed, file.Path)
+		byRansomware := file.Kind == Garbled && f.Loss.Garbled && keepsName
+		if byRansomware || file.Kind == Absent || (file.Kind == Deleted && scopes[file.scope()]) {
+			along = append(along, file)
+		}
+	}
+	return lost, along
 }
 
 // scope returns the deepest directory above the file that is still there. Entries with the same scope went together.
@@ -452,6 +473,7 @@ func findElsewhere(ctx context.Context, source Side, others []Side, gone []*Gone
 		for _, g := range gone {
 			s.want(g.content)
 		}
+
 		// If a backup cannot be read, the files count as lost, which is the safe side.
 		_ = s.lookIn(ctx, other)
 

@@ -42,8 +42,10 @@ func (j *Judgment) lastComplete(backups []Side) Side {
 	return Side{}
 }
 
+// foreign reports whether an earlier machine has made b.
 func (j *Judgment) foreign(b Side) bool { return b.History != j.now.History }
 
+// inherited reports whether b is foreign, and this machine may never have had its files.
 func (j *Judgment) inherited(b Side) bool { return j.foreign(b) && j.w.repo.Inherited(b.Snapshot) }
 
 // Judge compares the snapshot with the previous backup, and sets its fields Loss, Pin and Seen. It fails only if ctx is
@@ -145,6 +147,7 @@ func (j *Judgment) comparePrevious(ctx context.Context) {
 	if old.Snapshot == nil || j.now.Incomplete || j.record.Loss.To.After(old.Order()) {
 		return
 	}
+
 	c := &comparison{old: old, fresh: j.now, onlyCounted: true}
 	if c.run(ctx) != nil {
 		return
@@ -207,15 +210,25 @@ func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
 		j.differs = old.Key == j.now.Key || len(c.gone)+len(c.arrivals) > 0
 	}
 
-	if err == nil {
-		gone := slices.DeleteFunc(c.gone, func(g Gone) bool { return !j.counts(g, inherited) })
-		j.record.List, err = j.record.List.update(ctx, c, gone)
-	}
-	if err == nil {
-		return true
+	if err != nil {
+		j.addTotals(old, inherited, err)
+		return false
 	}
 
-	j.w.repo.Log.Warn("a backup cannot be compared with an earlier one", zap.String("source", j.now.Source), zap.Error(err))
+	gone := slices.DeleteFunc(c.gone, func(g Gone) bool { return !j.counts(g, inherited) })
+	j.record.List, err = j.record.List.update(ctx, c, gone)
+	if err != nil {
+		j.addTotals(old, inherited, err)
+		return false
+	}
+	return true
+}
+
+// addTotals adds one item for the files that the snapshot has fewer than old, because err prevents a comparison.
+func (j *Judgment) addTotals(old Side, inherited bool, err error) {
+	j.w.repo.Log.Warn("a backup cannot be compared with an earlier one",
+		zap.String("source", j.now.Source), zap.Error(err))
+
 	all := newItem(Gone{Path: "/", Kind: Deleted}, old, j.now)
 	all.Files = old.Stats.Files - j.now.Stats.Files
 	if inherited {
@@ -224,7 +237,6 @@ func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
 	if all.Files > 0 && !j.now.Incomplete {
 		j.record.List = append(j.record.List, all)
 	}
-	return false
 }
 
 // counts reports whether a gone file belongs in the list.

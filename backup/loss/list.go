@@ -12,7 +12,10 @@ import (
 
 // The limits. docs/RESTORE.md states them for users.
 const (
-	few          = 10  // garbled files that open a loss; deleted files that do so if they were half of the source, or are hidden
+	// few is the number of garbled files that open a loss. As many deleted files do so if they were half of the source,
+	// or are hidden.
+	few = 10
+
 	manyPersonal = 50  // deleted documents, photos, films and songs that open a loss
 	manyGone     = 100 // gone files of any kind that set a pin
 

@@ -60,7 +60,8 @@ func (n Notice) Text() string {
 
 	switch {
 	case n.Garbled:
-		return fmt.Sprintf("%s in %s %s become unreadable since %s, as if encrypted. This may be ransomware.", files, place, have, n.when(n.From))
+		return fmt.Sprintf("%s in %s %s become unreadable since %s, as if encrypted. This may be ransomware.",
+			files, place, have, n.when(n.From))
 	case n.Absent:
 		return fmt.Sprintf("%s of %s %s in your backups, but not on this machine.", files, place, are)
 	}
@@ -73,7 +74,8 @@ func (n Notice) when(order time.Time) string { return human.When(order.Add(-n.Ah
 func (n Notice) Hint() string {
 	switch {
 	case n.Garbled:
-		return "Clean or replace this machine first. Then: coffer restore --lost\nIf you have encrypted them yourself: coffer backup --accept"
+		return "Clean or replace this machine first. Then: coffer restore --lost\n" +
+			"If you have encrypted them yourself: coffer backup --accept"
 	case n.Absent:
 		return "Get them back: coffer restore --lost\nIf you do not want them: coffer backup --accept"
 	}

@@ -46,10 +46,12 @@ func Select(files, noise []File) []*Selection {
 		selection(f.In).add(f.Path)
 	}
 	for _, f := range noise {
-		s, dir := selection(f.In), path.Dir(f.Path)
+		dir := path.Dir(f.Path)
+		s := selection(f.In)
 		s.add(dir)
 		s.Aside[dir[1:]] = append(s.Aside[dir[1:]], path.Base(f.Path))
 	}
+
 	slices.SortFunc(all, func(a, b *Selection) int { return snapshot.OldestFirst(b.In.Snapshot, a.In.Snapshot) })
 	return all
 }

@@ -23,12 +23,12 @@ type Options struct {
 	// Repos returns the other repositories of the machine. The Watch takes their snapshots from the cache.
 	Repos func() []*snapshot.Catalog
 
-	// OnDisk calls visit for the files that the next backups of all sources would save, until ctx is done. The calls may
-	// be concurrent.
+	// OnDisk calls visit for the files that the next backups of all sources would save, until ctx is done. The calls
+	// may be concurrent.
 	OnDisk func(ctx context.Context, visit func(*tree.Entry))
 
-	// Hidden reports whether the files that the directory dir has lost are out of reach, and not deleted. old is its entry
-	// in a backup that began at the time since. Hidden may be nil.
+	// Hidden reports whether the files that the directory dir has lost are out of reach, and not deleted. old is its
+	// entry in a backup that began at the time since. Hidden may be nil.
 	Hidden func(dir string, old *tree.Entry, since time.Time) bool
 
 	// LeftOut and MountsMayGo are as in [Query].
