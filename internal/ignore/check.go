@@ -19,7 +19,8 @@ func below(folder string, lines []string) []string {
 		if !ok || folder == "/" {
 			continue
 		}
-		if out[i] = "/" + rest; negated {
+		out[i] = "/" + rest
+		if negated {
 			out[i] = "!/" + rest
 		}
 	}
@@ -49,6 +50,7 @@ func Check(folder string, lines []string) []IneffectivePattern {
 	return found
 }
 
+// useless says why a pattern has no effect, and what to write instead. why is empty if the pattern may have one.
 func (p *pattern) useless(folder, line string, rules Rules) (why, instead string) {
 	body := strings.TrimPrefix(line, "!")
 	if rest, ok := strings.CutPrefix(body, "~/"); ok {
@@ -57,9 +59,13 @@ func (p *pattern) useless(folder, line string, rules Rules) (why, instead string
 	if slices.ContainsFunc(p.segments, func(s string) bool { return s == "" || s == "." || s == ".." }) {
 		return `no path in a folder has "//", "." or ".."`, strings.TrimPrefix(path.Clean("/"+body), "/..")
 	}
-	if first, _, _ := strings.Cut(strings.TrimPrefix(folder, "/"), "/"); body[0] == '/' && len(p.segments) > 1 && first != "" && p.segments[0] == first {
+
+	first, _, _ := strings.Cut(strings.TrimPrefix(folder, "/"), "/")
+	looksAbsolute := body[0] == '/' && len(p.segments) > 1 && first != "" && p.segments[0] == first
+	if looksAbsolute {
 		return "it is not below " + folder, ""
 	}
+
 	if !p.negate {
 		return "", ""
 	}
@@ -69,7 +75,8 @@ func (p *pattern) useless(folder, line string, rules Rules) (why, instead string
 			break
 		}
 		if rules.Match(above, true) {
-			return "the folder " + above + " is left out as a whole, so nothing in it can be included again", "/" + above + "/*, and then " + line
+			why = "the folder " + above + " is left out as a whole, so nothing in it can be included again"
+			return why, "/" + above + "/*, and then " + line
 		}
 	}
 	return "", ""

@@ -31,6 +31,7 @@ func New(lines []string) (r Rules) {
 	return r
 }
 
+// parse returns false for a line without a pattern.
 func parse(line string) (p pattern, ok bool) {
 	line = strings.TrimSuffix(line, "\r")
 	for strings.HasSuffix(line, " ") && !strings.HasSuffix(line, `\ `) {
@@ -39,19 +40,18 @@ func parse(line string) (p pattern, ok bool) {
 	if line == "" || line[0] == '#' {
 		return p, false
 	}
-	if line[0] == '!' {
-		p.negate, line = true, line[1:]
-	}
-	if strings.HasSuffix(line, "/") {
-		p.dirOnly, line = true, strings.TrimRight(line, "/")
-	}
+
+	line, p.negate = strings.CutPrefix(line, "!")
+	p.dirOnly = strings.HasSuffix(line, "/")
+	line = strings.TrimRight(line, "/")
 	if line == "" {
 		return p, false
 	}
-	tied := strings.Contains(line, "/")
+
+	anchored := strings.Contains(line, "/")
 	line = strings.TrimLeft(line, "/")
 	p.segments = strings.Split(translate(line), "/")
-	if !tied {
+	if !anchored {
 		p.segments = append([]string{"**"}, p.segments...)
 	}
 	return p, line != ""
@@ -85,30 +85,38 @@ func (r Rules) Excludes(file string, dir bool) bool {
 // matchPath matches names against segments. After a mismatch, it tries again only from the last "**",
 // so its time is at most quadratic.
 func matchPath(segments, names []string) bool {
-	s, n, star, mark := 0, 0, -1, 0
-	for n < len(names) {
+	var segment, name int
+	lastStar := -1
+	afterStar := 0 // the first name that the last "**" does not cover
+
+	for name < len(names) {
 		switch {
-		case s < len(segments) && segments[s] == "**":
-			if s == len(segments)-1 { // "a/**" matches everything in a, but not a itself
+		case segment < len(segments) && segments[segment] == "**":
+			// "a/**" matches everything in a, but not a itself.
+			if segment == len(segments)-1 {
 				return true
 			}
-			star, mark = s, n
-			s++
-		case s < len(segments) && matchName(segments[s], names[n]):
-			s, n = s+1, n+1
-		case star >= 0:
-			mark++
-			s, n = star+1, mark
+			lastStar = segment
+			afterStar = name
+			segment++
+		case segment < len(segments) && matchName(segments[segment], names[name]):
+			segment++
+			name++
+		case lastStar >= 0:
+			afterStar++
+			segment = lastStar + 1
+			name = afterStar
 		default:
 			return false
 		}
 	}
-	return s == len(segments)
+	return segment == len(segments)
 }
 
 // matchName matches one name. A malformed pattern matches nothing.
 func matchName(pattern, name string) bool {
-	if !strings.ContainsAny(pattern, `*?[\`) { // much faster than path.Match
+	// This is much faster than path.Match.
+	if !strings.ContainsAny(pattern, `*?[\`) {
 		return pattern == name
 	}
 	ok, _ := path.Match(pattern, name)
@@ -125,15 +133,19 @@ var (
 // translate converts the classes in a pattern to the stricter syntax of [path.Match].
 func translate(pattern string) string {
 	return class.ReplaceAllStringFunc(pattern, func(s string) string {
-		m := class.FindStringSubmatch(s)
-		if m[2] == "" {
+		match := class.FindStringSubmatch(s)
+		negation, members := match[1], match[2]
+		if members == "" {
 			return `\` + strings.TrimPrefix(s, `\`)
 		}
-		return "[" + strings.ReplaceAll(m[1], "!", "^") + member.ReplaceAllStringFunc(m[2], func(c string) string {
-			if c[0] == '-' || c[0] == ']' {
-				return `\` + c
-			}
-			return c
-		}) + "]"
+		return "[" + strings.ReplaceAll(negation, "!", "^") + member.ReplaceAllStringFunc(members, escapeMember) + "]"
 	})
+}
+
+// escapeMember escapes a member of a class that [path.Match] would take for syntax.
+func escapeMember(m string) string {
+	if m[0] == '-' || m[0] == ']' {
+		return `\` + m
+	}
+	return m
 }

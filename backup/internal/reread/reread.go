@@ -283,7 +283,8 @@ func (p *Plan) next(finished bool, now time.Time) State {
 		state.Found[asText(path)] = now
 	}
 	for path, recorded := range p.last.Found {
-		if _, again := state.Found[path]; !again && len(state.Found) < mostFound && now.Sub(recorded) < Year {
+		_, again := state.Found[path]
+		if !again && len(state.Found) < mostFound && now.Sub(recorded) < Year {
 			state.Found[path] = recorded
 		}
 	}
