@@ -332,7 +332,7 @@ func TestYields(t *testing.T) {
 		{name: "a", want: true}, // a symlink
 	}
 	for _, test := range tests {
-		if got := plan.Parts[0].Yields(test.name, test.dir); got != test.want {
+		if got := plan.Parts[0].Skips(test.name, test.dir); got != test.want {
 			t.Errorf("%+v: got %v", test, got)
 		}
 	}

@@ -30,7 +30,7 @@ func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 			continue
 		}
 		if b.History == next {
-			seen = later(seen, b.Seen)
+			seen = laterTime(seen, b.Seen)
 			continue
 		}
 
@@ -75,7 +75,7 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 		return
 	}
 
-	then, err := look(ctx, last, p.Path)
+	then, err := partIn(ctx, last, p.Path)
 	if errors.Is(err, snapshot.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
 		return
 	}
@@ -89,7 +89,7 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 	}
 
 	for _, path := range paths {
-		_, err := look(ctx, p.Backup, path)
+		_, err := partIn(ctx, p.Backup, path)
 		deletedSince := errors.Is(err, snapshot.ErrNoPath)
 		for _, b := range others {
 			missed := c.neverArrived(ctx, b, last, path)
@@ -140,7 +140,7 @@ func newestElsewhere(all []Backup, own Backup) (others []Backup) {
 // keptPaths returns the outermost paths in p whose entries come from an earlier backup, or have no content.
 func keptPaths(ctx context.Context, p Part) (paths []string, err error) {
 	for dir := p.Path; Within(p.Backup.Covers(), dir); dir = filepath.Dir(dir) {
-		above, err := look(ctx, p.Backup, dir)
+		above, err := partIn(ctx, p.Backup, dir)
 		if err != nil {
 			return nil, err
 		}
@@ -182,7 +182,7 @@ func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, 
 	for path, version := range theirs.files {
 		own, has := ours.files[path]
 		ahead := (has && version.modified.Sub(own.modified) > coarseTime) || (!has && (isLater || ours.neverSaved(path)))
-		if ahead && c.gives(p, path, version.size) {
+		if ahead && c.expectsFile(p, path, version.size) {
 			files++
 		}
 	}
@@ -196,22 +196,22 @@ func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, 
 	c.gaps = append(c.gaps, g)
 }
 
-// state is what a backup has at or below a path.
-type state struct {
+// pathState is what a backup has at or below a path.
+type pathState struct {
 	files   map[string]version // by path
 	changed time.Time          // the latest time of a file or directory
 	unsaved []string           // the paths that existed, but have no content
 }
 
 // neverSaved reports whether the backup lacks a file because it could not read the file, or a directory above it.
-func (s state) neverSaved(file string) bool {
+func (s pathState) neverSaved(file string) bool {
 	return slices.ContainsFunc(s.unsaved, func(path string) bool { return Within(path, file) })
 }
 
 // readState returns an empty state if b lacks path.
-func readState(ctx context.Context, b Backup, path string) (state, error) {
-	s := state{files: make(map[string]version)}
-	top, err := look(ctx, b, path)
+func readState(ctx context.Context, b Backup, path string) (pathState, error) {
+	s := pathState{files: make(map[string]version)}
+	top, err := partIn(ctx, b, path)
 	switch {
 	case errors.Is(err, snapshot.ErrNoPath):
 		return s, nil
@@ -225,7 +225,7 @@ func readState(ctx context.Context, b Backup, path string) (state, error) {
 	err = b.Repo.Walk(ctx, b.Snapshot, top.Name, func(name string, e snapshot.Entry) error {
 		// A camera with a wrong clock must not hide all real changes.
 		if e.ModTime.Before(b.End.Add(coarseTime)) {
-			s.changed = later(s.changed, e.ModTime)
+			s.changed = laterTime(s.changed, e.ModTime)
 		}
 
 		path := filepath.Join(b.Top, name)
@@ -240,7 +240,7 @@ func readState(ctx context.Context, b Backup, path string) (state, error) {
 	return s, err
 }
 
-func later(a, b time.Time) time.Time {
+func laterTime(a, b time.Time) time.Time {
 	if b.After(a) {
 		return b
 	}

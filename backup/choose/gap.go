@@ -80,7 +80,7 @@ func (c *chooser) noteUnfinished(ctx context.Context, p Part) {
 		if c.unfinished(b) {
 			continue
 		}
-		if _, err := look(ctx, b, p.Path); err == nil {
+		if _, err := partIn(ctx, b, p.Path); err == nil {
 			g.Path = p.Path
 			g.Other = b
 			break
@@ -228,18 +228,18 @@ func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, 
 	}
 
 	for path, later := range recent {
-		if c.gives(p, path, later.size) {
+		if c.expectsFile(p, path, later.size) {
 			files++
 		}
 	}
 	return files, nil
 }
 
-// gives reports whether a file is expected from p: the settings do not leave it out, and no inner part gives it.
-func (c *chooser) gives(p Part, path string, size int64) bool {
+// expectsFile reports whether a file is expected from p: the settings do not leave it out, and no inner part gives it.
+func (c *chooser) expectsFile(p Part, path string, size int64) bool {
 	name, _ := p.Backup.Inside(path)
 	leftOut := c.LeftOut != nil && c.LeftOut(p.Backup.Source, path, size)
-	return !leftOut && !p.Yields(name, true)
+	return !leftOut && !p.Skips(name, true)
 }
 
 // version identifies the content of a file in all repositories.
@@ -254,7 +254,7 @@ type version struct {
 // is moved, unpacked or imported from a camera. A checkpoint may have files that were deleted long ago, and another
 // source has other settings. There, only a change after the backup of p began counts.
 func recentFiles(ctx context.Context, p Part, b Backup) (map[string]version, error) {
-	later, err := look(ctx, b, p.Path)
+	later, err := partIn(ctx, b, p.Path)
 	if err != nil {
 		return nil, err
 	}

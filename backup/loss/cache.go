@@ -17,23 +17,23 @@ import (
 	"coffer/backup/tree"
 )
 
-// Cache contains a record for each source of a machine, for all its targets together. The record has the list of gone
+// Cache contains a state for each source of a machine, for all its targets together. The state has the list of gone
 // files. It also repeats what the snapshots say about the last backup and the last loss, so that a backup need not
 // list the other targets.
 //
 // The files may be lost at any time. Then only the sum of the last small backups is forgotten. The zero value keeps the
-// records in memory. A Cache is safe for concurrent use.
+// states in memory. A Cache is safe for concurrent use.
 type Cache struct {
 	Dir string // private folder; it is created if necessary
 
 	mu      sync.Mutex
-	unsaved map[string]record // by source: records that are not in a file, for example because the disk is full
+	unsaved map[string]sourceState // by source: states that are not in a file, for example because the disk is full
 }
 
-// record is what a machine remembers about a source. Its times are those of [snapshot.Snapshot.Order].
-type record struct {
-	History string        `cbor:"1,keyasint"` // of the machine; the record of another history does not count
-	Last    *summary      `cbor:"2,keyasint"` // nil: the machine has made no backup since the record began
+// sourceState is what a machine remembers about a source. Its times are those of [snapshot.Snapshot.Order].
+type sourceState struct {
+	History string        `cbor:"1,keyasint"` // of the machine; the state of another history does not count
+	Last    *summary      `cbor:"2,keyasint"` // nil: the machine has made no backup since the state began
 	Loss    snapshot.Loss `cbor:"3,keyasint"`
 	Dir     string        `cbor:"4,keyasint"` // contains all lost files; "": unknown
 	Ahead   time.Duration `cbor:"5,keyasint"` // how far the order is ahead of the clock
@@ -41,8 +41,8 @@ type record struct {
 	List    list          `cbor:"7,keyasint"`
 }
 
-// learn updates r with snapshots of its source.
-func (r *record) learn(all []*snapshot.Snapshot) {
+// absorb updates r with snapshots of its source.
+func (r *sourceState) absorb(all []*snapshot.Snapshot) {
 	for _, s := range all {
 		if !s.Pin.IsZero() && !s.Incomplete && s.Order().After(r.Pinned) {
 			r.Pinned = s.Order()
@@ -60,7 +60,7 @@ func (r *record) learn(all []*snapshot.Snapshot) {
 
 // includeEarlier widens a loss of absent files by the open losses that end inside it. A new machine may have opened it
 // before it saw the target at which the old machine had reported ransomware.
-func (r *record) includeEarlier(all []*snapshot.Snapshot) {
+func (r *sourceState) includeEarlier(all []*snapshot.Snapshot) {
 	if !r.Loss.Open() || !r.Loss.Absent {
 		return
 	}
@@ -81,7 +81,7 @@ func (r *record) includeEarlier(all []*snapshot.Snapshot) {
 }
 
 // merge returns r with the newer parts of other. Backups to several targets may run at the same time.
-func (r record) merge(other record) record {
+func (r sourceState) merge(other sourceState) sourceState {
 	if other.Last != nil && (r.Last == nil || other.Last.Order.After(r.Last.Order)) {
 		r.Last = other.Last
 		r.List = other.List
@@ -96,7 +96,7 @@ func (r record) merge(other record) record {
 	return r
 }
 
-func (r record) notice(source string) Notice {
+func (r sourceState) notice(source string) Notice {
 	return Notice{Loss: r.Loss, Source: source, Dir: r.Dir, Ahead: r.Ahead}
 }
 
@@ -127,7 +127,7 @@ func (s *summary) snapshot(history string) *snapshot.Snapshot {
 	return standIn
 }
 
-// Notice returns the last loss of a source. history is the one of this machine. If the source has no record, Notice
+// Notice returns the last loss of a source. history is the one of this machine. If the source has no state, Notice
 // calls known for the snapshots of the source at all targets.
 func (c *Cache) Notice(history, source string, known func() []*snapshot.Snapshot) Notice {
 	r, ok := c.load(history, source)
@@ -135,7 +135,7 @@ func (c *Cache) Notice(history, source string, known func() []*snapshot.Snapshot
 		return r.notice(source)
 	}
 
-	r.learn(known())
+	r.absorb(known())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	current, _, _ := c.read(history, source)
@@ -161,8 +161,8 @@ func (c *Cache) Pins(history, source string, now time.Time) (pins []snapshot.Pin
 	return pins
 }
 
-// load returns the record of a source. If there is none, or if it is damaged, it returns an empty record and false.
-func (c *Cache) load(history, source string) (record, bool) {
+// load returns the state of a source. If there is none, or if it is damaged, it returns an empty state and false.
+func (c *Cache) load(history, source string) (sourceState, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r, _, ok := c.read(history, source)
@@ -170,8 +170,8 @@ func (c *Cache) load(history, source string) (record, bool) {
 }
 
 // read is like load, and also returns the content of the file. The caller holds mu.
-func (c *Cache) read(history, source string) (r record, raw []byte, ok bool) {
-	var saved record
+func (c *Cache) read(history, source string) (r sourceState, raw []byte, ok bool) {
+	var saved sourceState
 	inFile := false
 	if c.Dir != "" {
 		raw, _ = os.ReadFile(c.file(source))
@@ -189,19 +189,19 @@ func (c *Cache) read(history, source string) (r record, raw []byte, ok bool) {
 	case inFile:
 		return saved, raw, true
 	}
-	return record{History: history}, nil, false
+	return sourceState{History: history}, nil, false
 }
 
-// remember keeps a record in memory. The caller holds mu.
-func (c *Cache) remember(source string, r record) {
+// remember keeps a state in memory. The caller holds mu.
+func (c *Cache) remember(source string, r sourceState) {
 	if c.unsaved == nil {
-		c.unsaved = make(map[string]record)
+		c.unsaved = make(map[string]sourceState)
 	}
 	c.unsaved[source] = r
 }
 
-// update merges r into the record of a source. After an error, the result lasts until the process ends.
-func (c *Cache) update(source string, r record) error {
+// update merges r into the state of a source. After an error, the result lasts until the process ends.
+func (c *Cache) update(source string, r sourceState) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	current, before, _ := c.read(r.History, source)
@@ -220,7 +220,7 @@ func (c *Cache) update(source string, r record) error {
 
 // write replaces the file of a source, unless its content would stay before. The file is not synced: if a power cut
 // damages it, it counts as lost.
-func (c *Cache) write(source string, r record, before []byte) error {
+func (c *Cache) write(source string, r sourceState, before []byte) error {
 	raw, err := store.Encoding.Marshal(r)
 	if err != nil || bytes.Equal(raw, before) {
 		return err
@@ -232,7 +232,7 @@ func (c *Cache) write(source string, r record, before []byte) error {
 	file := c.file(source)
 	temp := file + "." + rand.Text()
 	if err := replaceFile(file, temp, raw); err != nil {
-		// Without the old file, other processes read the snapshots instead of an outdated record.
+		// Without the old file, other processes read the snapshots instead of an outdated state.
 		return errors.Join(err, os.RemoveAll(temp), os.RemoveAll(file))
 	}
 	return nil

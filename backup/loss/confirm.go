@@ -16,8 +16,8 @@ const diskSearch = 30 * time.Second
 // the directories that have changed, and it may have seen only half of a move. The search costs as much as a scan, so
 // it runs only before a loss opens.
 func (j *Judgment) confirmed(ctx context.Context) bool {
-	o := &j.w.o
-	l := j.record.List
+	o := &j.watch.options
+	l := j.state.List
 	if o.LeftOut != nil {
 		l = slices.DeleteFunc(l, func(i item) bool { return i.Missing && o.LeftOut(string(i.Path)) })
 	}
@@ -30,16 +30,16 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 	_ = copies.lookIn(ctx, j.now)
 	l = slices.DeleteFunc(l, func(i item) bool { return i.Kind == Deleted && copies.has(i.Content) })
 
-	j.record.List = l
+	j.state.List = l
 	opensAnyway := j.ransomware() || j.tally().absent > 0
 	if opensAnyway || !j.alarming() {
 		return opensAnyway
 	}
 
-	neighbors := j.neighbors(j.w.everywhere(ctx, j.now.Sources...))
-	l.excuse(findElsewhere(ctx, j.now, neighbors, l.deleted()))
+	neighbors := j.neighbors(j.watch.everywhere(ctx, j.now.Sources...))
+	l.markMoved(findElsewhere(ctx, j.now, neighbors, l.deleted()))
 	if j.alarming() && o.OnDisk != nil {
-		l.excuse(j.findOnDisk(ctx, l.deleted(), append(neighbors, j.now)))
+		l.markMoved(j.findOnDisk(ctx, l.deleted(), append(neighbors, j.now)))
 	}
 	return j.alarming()
 }
@@ -73,7 +73,7 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 	defer cancel()
 	go func() {
 		defer cancel()
-		j.w.o.OnDisk(ctx, func(e *tree.Entry) {
+		j.watch.options.OnDisk(ctx, func(e *tree.Entry) {
 			mu.Lock()
 			defer mu.Unlock()
 			s.see(e.Name, e)

@@ -22,7 +22,7 @@ type Query struct {
 	Backups   []Side // of the source, at all targets, in any order. Those after Now are ignored
 	Now       Side   // the backup that lacks the files; with [Side.Empty], it lacks all
 	Elsewhere []Side // the present backups of the other sources, to which files may have moved
-	Problem   error  // says which snapshots are damaged or missing, as for [snapshot.MayHide]
+	ListErr   error  // says which snapshots are damaged or missing, as for [snapshot.MayHide]
 
 	LeftOut     func(name string) bool // reports whether Now lacks a path only because backups leave it out; may be nil
 	MountsMayGo bool                   // the files of a mount that has gone are deleted, not absent
@@ -103,7 +103,7 @@ func Find(ctx context.Context, q Query) (Found, error) {
 
 	// If a backup of the loss is not here, only the number of files shows that the others have them all.
 	found, err := q.find(ctx, backups[first:])
-	hasAllBackups := hasLastGood && !snapshot.MayHide(q.Problem, found.LastGood.Snapshot)
+	hasAllBackups := hasLastGood && !snapshot.MayHide(q.ListErr, found.LastGood.Snapshot)
 	found.Complete = hasAllBackups || q.haveAll(ctx, backups[first:], found)
 	if found.Complete || hasLastGood {
 		return found, err

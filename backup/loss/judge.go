@@ -17,15 +17,15 @@ type Judgment struct {
 	// KeepsMounts means that the snapshot has the old files of a mount that is out of reach. Set it before Judge.
 	KeepsMounts bool
 
-	w        *Watch
+	watch    *Watch
 	now      Side
-	record   record
+	state    sourceState
 	here     []Side // the backups of the source in this repository, oldest first
-	known    []Side // here, and the backups at other targets that record may lack
+	known    []Side // here, and the backups at other targets that state may lack
 	previous Side   // its Snapshot may be nil
 
-	differs bool                 // the files are not those of previous
-	settled []*snapshot.Snapshot // inherited backups that were compared
+	differs    bool                 // the files are not those of previous
+	reconciled []*snapshot.Snapshot // inherited backups that were compared
 }
 
 // Previous returns the last complete backup that this machine has made or restored, at any target, or nil. Only Root,
@@ -42,11 +42,13 @@ func (j *Judgment) lastComplete(backups []Side) Side {
 	return Side{}
 }
 
-// foreign reports whether an earlier machine has made b.
-func (j *Judgment) foreign(b Side) bool { return b.History != j.now.History }
+// fromEarlierMachine reports whether an earlier machine has made b.
+func (j *Judgment) fromEarlierMachine(b Side) bool { return b.History != j.now.History }
 
 // inherited reports whether b is foreign, and this machine may never have had its files.
-func (j *Judgment) inherited(b Side) bool { return j.foreign(b) && j.w.repo.Inherited(b.Snapshot) }
+func (j *Judgment) inherited(b Side) bool {
+	return j.fromEarlierMachine(b) && j.watch.repo.Inherited(b.Snapshot)
+}
 
 // Judge compares the snapshot with the previous backup, and sets its fields Loss, Pin and Seen. It fails only if ctx is
 // done, because damage in old backups must not stop new ones.
@@ -62,7 +64,7 @@ func (j *Judgment) Judge(ctx context.Context) error {
 		return nil
 	}
 
-	j.record.List = slices.DeleteFunc(j.record.List, func(i item) bool { return i.expired(s.Order()) })
+	j.state.List = slices.DeleteFunc(j.state.List, func(i item) bool { return i.expired(s.Order()) })
 	if j.previous.Snapshot != nil && j.hasAllFiles() {
 		j.comparePrevious(ctx)
 	}
@@ -73,30 +75,30 @@ func (j *Judgment) Judge(ctx context.Context) error {
 	alarm := j.alarming() && j.confirmed(ctx)
 	j.pin(alarm)
 	switch {
-	case j.w.o.Accept && s.Incomplete:
+	case j.watch.options.Accept && s.Incomplete:
 		// The complete snapshot of this run follows.
-	case j.w.o.Accept:
-		j.record.List = nil
+	case j.watch.options.Accept:
+		j.state.List = nil
 		j.close()
 	case alarm:
 		j.open()
 		j.count(ctx)
-	case j.record.Loss.Open() && !s.Incomplete:
+	case j.state.Loss.Open() && !s.Incomplete:
 		j.count(ctx)
 	}
-	s.Loss = j.record.Loss
+	s.Loss = j.state.Loss
 	return ctx.Err()
 }
 
 // seen returns the order of the last backup of an earlier history whose files this machine has had, or has missed.
 func (j *Judgment) seen() time.Time {
-	seen := j.w.repo.Reconciled(j.now.Source)
+	seen := j.watch.repo.Reconciled(j.now.Source)
 	for _, b := range j.known {
-		if j.foreign(b) && !j.inherited(b) && b.Order().After(seen) {
+		if j.fromEarlierMachine(b) && !j.inherited(b) && b.Order().After(seen) {
 			seen = b.Order()
 		}
 	}
-	for _, s := range j.settled {
+	for _, s := range j.reconciled {
 		if s.Order().After(seen) {
 			seen = s.Order()
 		}
@@ -104,26 +106,26 @@ func (j *Judgment) seen() time.Time {
 	return seen
 }
 
-func (j *Judgment) off() bool { return j.w.o.Off || j.now.Single }
+func (j *Judgment) off() bool { return j.watch.options.Off || j.now.Single }
 
 // overtaken reports whether a backup to another target began later, and has been judged already.
 func (j *Judgment) overtaken() bool {
 	order := j.now.Order()
-	last := j.record.Last
-	return j.record.Loss.To.After(order) || (last != nil && last.Order.After(order))
+	last := j.state.Last
+	return j.state.Loss.To.After(order) || (last != nil && last.Order.After(order))
 }
 
 // repeatLoss gives an overtaken snapshot the part of the last loss that is not later than the snapshot.
 func (j *Judgment) repeatLoss() {
 	s := j.now.Snapshot
-	if j.w.o.Accept && !s.Incomplete && !j.record.Loss.To.After(s.Order()) {
+	if j.watch.options.Accept && !s.Incomplete && !j.state.Loss.To.After(s.Order()) {
 		j.close()
 	}
-	if j.record.Loss.From.After(s.Order()) {
+	if j.state.Loss.From.After(s.Order()) {
 		return
 	}
 
-	s.Loss = j.record.Loss
+	s.Loss = j.state.Loss
 	if s.Loss.To.After(s.Order()) {
 		s.Loss.To = s.Order()
 	}
@@ -144,7 +146,7 @@ func (j *Judgment) comparePrevious(ctx context.Context) {
 	}
 
 	old := j.lastComplete(j.here)
-	if old.Snapshot == nil || j.now.Incomplete || j.record.Loss.To.After(old.Order()) {
+	if old.Snapshot == nil || j.now.Incomplete || j.state.Loss.To.After(old.Order()) {
 		return
 	}
 
@@ -154,12 +156,12 @@ func (j *Judgment) comparePrevious(ctx context.Context) {
 	}
 
 	listed := make(map[string]bool)
-	for _, i := range j.record.List {
+	for _, i := range j.state.List {
 		listed[string(i.Path)] = true
 	}
 	for _, g := range c.gone {
 		if g.Kind == Garbled && g.Counted && !listed[g.Path] {
-			j.record.List = append(j.record.List, newItem(g, old, j.now))
+			j.state.List = append(j.state.List, newItem(g, old, j.now))
 		}
 	}
 }
@@ -168,7 +170,7 @@ func (j *Judgment) comparePrevious(ctx context.Context) {
 // prefers those in this repository, because they can be read.
 func (j *Judgment) compareInherited(ctx context.Context) {
 	backups := j.known
-	isHere := slices.ContainsFunc(j.here, j.foreign)
+	isHere := slices.ContainsFunc(j.here, j.fromEarlierMachine)
 	if isHere {
 		backups = j.here
 	}
@@ -176,7 +178,7 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 	// The last complete backup and the last checkpoint after it may each have files that the other lacks.
 	hasCheckpoint := false
 	for _, b := range slices.Backward(backups) {
-		if !j.foreign(b) || (b.Incomplete && hasCheckpoint) {
+		if !j.fromEarlierMachine(b) || (b.Incomplete && hasCheckpoint) {
 			continue
 		}
 		if !j.inherited(b) {
@@ -186,7 +188,7 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 		// An unreadable backup at another target is compared again when that target has its turn.
 		readable := j.compare(ctx, b, true)
 		if readable || isHere {
-			j.settled = append(j.settled, b.Snapshot)
+			j.reconciled = append(j.reconciled, b.Snapshot)
 		}
 		if !b.Incomplete {
 			return
@@ -198,9 +200,9 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 // compare updates the list with the files that old has lost. It reports whether it could read all directories.
 // Otherwise, the difference of the totals counts as gone.
 func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
-	c := &comparison{old: old, fresh: j.now, inherited: inherited, onlyCounted: true, mountsMayGo: j.w.o.MountsMayGo}
-	c.known = &j.w.scanned
-	if hidden := j.w.o.Hidden; hidden != nil && !inherited {
+	c := &comparison{old: old, fresh: j.now, inherited: inherited, onlyCounted: true, mountsMayGo: j.watch.options.MountsMayGo}
+	c.known = &j.watch.scanned
+	if hidden := j.watch.options.Hidden; hidden != nil && !inherited {
 		c.hidden = func(dir string, before, _ *tree.Entry) bool { return hidden(dir, before, old.Time) }
 	}
 	err := c.run(ctx)
@@ -216,7 +218,7 @@ func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
 	}
 
 	gone := slices.DeleteFunc(c.gone, func(g Gone) bool { return !j.counts(g, inherited) })
-	j.record.List, err = j.record.List.update(ctx, c, gone)
+	j.state.List, err = j.state.List.update(ctx, c, gone)
 	if err != nil {
 		j.addTotals(old, inherited, err)
 		return false
@@ -226,7 +228,7 @@ func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
 
 // addTotals adds one item for the files that the snapshot has fewer than old, because err prevents a comparison.
 func (j *Judgment) addTotals(old Side, inherited bool, err error) {
-	j.w.repo.Log.Warn("a backup cannot be compared with an earlier one",
+	j.watch.repo.Log.Warn("a backup cannot be compared with an earlier one",
 		zap.String("source", j.now.Source), zap.Error(err))
 
 	all := newItem(Gone{Path: "/", Kind: Deleted}, old, j.now)
@@ -235,7 +237,7 @@ func (j *Judgment) addTotals(old Side, inherited bool, err error) {
 		all.Kind = Absent
 	}
 	if all.Files > 0 && !j.now.Incomplete {
-		j.record.List = append(j.record.List, all)
+		j.state.List = append(j.state.List, all)
 	}
 }
 
@@ -246,17 +248,17 @@ func (j *Judgment) counts(g Gone, inherited bool) bool {
 	}
 
 	// After ransomware, the user deletes its files.
-	last := j.record.Loss
+	last := j.state.Loss
 	cleansUp := last.Garbled && (last.Open() || j.now.Order().Sub(last.To) < garbledStays)
 	return g.Counted && !(g.noise && cleansUp)
 }
 
-func (j *Judgment) tally() tally { return j.record.List.tally(j.now.Order()) }
+func (j *Judgment) tally() tally { return j.state.List.tally(j.now.Order()) }
 
 // ransomware reports whether the garbled files of the list belong to a loss. Once it is open, each further file does.
 func (j *Judgment) ransomware() bool {
 	garbled := j.tally().garbled
-	last := j.record.Loss
+	last := j.state.Loss
 	return garbled >= few || (garbled > 0 && last.Open() && last.Garbled)
 }
 
@@ -264,7 +266,7 @@ func (j *Judgment) ransomware() bool {
 func (j *Judgment) alarming() bool {
 	t := j.tally()
 	half := t.deleted >= few && 2*t.deleted >= t.of
-	personal := t.personal >= manyPersonal && !j.w.o.Often
+	personal := t.personal >= manyPersonal && !j.watch.options.Often
 	return half || personal || t.absent > 0 || j.ransomware()
 }
 
@@ -278,14 +280,14 @@ func (j *Judgment) involved() func(item) bool {
 // pin sets the pin of the snapshot, if the list needs one.
 func (j *Judgment) pin(alarm bool) {
 	s := j.now.Snapshot
-	many := j.tally().recent >= manyGone && !j.w.o.Often
-	pinnedToday := s.Order().Sub(j.record.Pinned) <= pinEvery
+	many := j.tally().recent >= manyGone && !j.watch.options.Often
+	pinnedToday := s.Order().Sub(j.state.Pinned) <= pinEvery
 	if !alarm && (!many || pinnedToday) {
 		return
 	}
 
 	involved := j.involved()
-	for _, i := range j.record.List {
+	for _, i := range j.state.List {
 		if involved(i) && (s.Pin.IsZero() || i.Had.Before(s.Pin)) {
 			s.Pin = i.Had
 		}
@@ -297,10 +299,10 @@ func (j *Judgment) open() {
 	s := j.now.Snapshot
 	t := j.tally()
 	ransomware := j.ransomware()
-	j.record.List = slices.DeleteFunc(j.record.List, j.involved())
-	j.record.Dir = ""
+	j.state.List = slices.DeleteFunc(j.state.List, j.involved())
+	j.state.Dir = ""
 
-	loss := &j.record.Loss
+	loss := &j.state.Loss
 	if !loss.Open() {
 		*loss = snapshot.Loss{From: s.Pin}
 	}
@@ -315,38 +317,38 @@ func (j *Judgment) open() {
 
 // close closes the loss, if it is open.
 func (j *Judgment) close() {
-	if j.record.Loss.Open() {
-		j.record.Loss.To = j.now.Order().UTC()
-		j.record.Loss.Files = 0
+	if j.state.Loss.Open() {
+		j.state.Loss.To = j.now.Order().UTC()
+		j.state.Loss.Files = 0
 	}
 }
 
 // count computes the files of the open loss, and closes it if they are back. If it cannot, the loss stays as it is.
 func (j *Judgment) count(ctx context.Context) {
-	all := j.w.everywhere(ctx, append([]string{j.now.Source}, j.now.Sources...)...)
+	all := j.watch.everywhere(ctx, append([]string{j.now.Source}, j.now.Sources...)...)
 	q := Query{
-		Loss:        j.record.Loss,
+		Loss:        j.state.Loss,
 		Now:         j.now,
 		Elsewhere:   j.neighbors(all),
-		Problem:     j.w.run.ListErr,
-		LeftOut:     j.w.o.LeftOut,
-		MountsMayGo: j.w.o.MountsMayGo,
+		ListErr:     j.watch.publisher.ListErr,
+		LeftOut:     j.watch.options.LeftOut,
+		MountsMayGo: j.watch.options.MountsMayGo,
 	}
 	q.Backups = slices.DeleteFunc(all, func(b Side) bool { return b.Source != j.now.Source })
 
 	// Absent files are not back only because this target keeps them. Otherwise, each backup to a target that has never
 	// had them would open the loss again.
-	mayBeAbsent := j.now.Incomplete || (j.record.Loss.Absent && j.KeepsMounts)
+	mayBeAbsent := j.now.Incomplete || (j.state.Loss.Absent && j.KeepsMounts)
 
 	found, err := Find(ctx, q)
 	switch {
 	case err != nil:
-		j.w.repo.Log.Warn("the lost files cannot be counted", zap.String("source", j.now.Source), zap.Error(err))
+		j.watch.repo.Log.Warn("the lost files cannot be counted", zap.String("source", j.now.Source), zap.Error(err))
 	case found.Resolved() && !mayBeAbsent:
 		j.close()
 	case found.Complete && len(found.Lost) > 0:
-		j.record.Loss.Files = int64(len(found.Lost))
-		j.record.Dir = strings.ToValidUTF8(found.Dir(), "\uFFFD")
+		j.state.Loss.Files = int64(len(found.Lost))
+		j.state.Dir = strings.ToValidUTF8(found.Dir(), "\uFFFD")
 	}
 }
 
@@ -374,7 +376,7 @@ func (j *Judgment) Commit(published bool) {
 	}
 
 	s := j.now.Snapshot
-	r := j.record
+	r := j.state
 	switch {
 	case s.Incomplete || j.overtaken():
 		// The complete snapshot of a checkpoint's run is compared with the same backup again, so the list must stay.
@@ -389,13 +391,13 @@ func (j *Judgment) Commit(published bool) {
 		r.Last = summaryOf(j.previous)
 	}
 
-	if err := j.w.o.Cache.update(s.Source, r); err != nil {
-		j.w.repo.Log.Warn("small losses are added up only until this process ends", zap.Error(err))
+	if err := j.watch.options.Cache.update(s.Source, r); err != nil {
+		j.watch.repo.Log.Warn("small losses are added up only until this process ends", zap.Error(err))
 	}
-	for _, inherited := range j.settled {
-		j.w.repo.MarkReconciled(inherited)
+	for _, inherited := range j.reconciled {
+		j.watch.repo.MarkReconciled(inherited)
 	}
 }
 
 // Notice returns the last loss of the source, including this judgment.
-func (j *Judgment) Notice() Notice { return j.record.notice(j.now.Source) }
+func (j *Judgment) Notice() Notice { return j.state.notice(j.now.Source) }

@@ -159,9 +159,9 @@ func (l list) deleted() (gone []*Gone) {
 	return gone
 }
 
-// excuse lets deleted files count as edited, because they are somewhere else. They stay in the list, so that their
+// markMoved lets deleted files count as edited, because they are somewhere else. They stay in the list, so that their
 // backups are kept until their new place is backed up.
-func (l list) excuse(paths map[string]bool) {
+func (l list) markMoved(paths map[string]bool) {
 	for n, i := range l {
 		if i.Kind == Deleted && paths[string(i.Path)] {
 			l[n].Kind = Edited

@@ -23,8 +23,8 @@ type Notice struct {
 
 // NoticeOf returns the last loss in the snapshots of one source and one machine.
 func NoticeOf(source string, all []*snapshot.Snapshot) Notice {
-	var r record
-	r.learn(all)
+	var r sourceState
+	r.absorb(all)
 	return r.notice(source)
 }
 

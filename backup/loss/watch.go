@@ -38,11 +38,11 @@ type Options struct {
 
 // Watch judges the snapshots of one run of a backup. Only [Watch.Scanned] is safe for concurrent use.
 type Watch struct {
-	o      Options
-	repo   *snapshot.Catalog
-	run    *snapshot.Publisher
-	others func() []*snapshot.Catalog
-	cached func(chunk.ID) []byte // the directories of the scan
+	options   Options
+	repo      *snapshot.Catalog
+	publisher *snapshot.Publisher
+	others    func() []*snapshot.Catalog
+	cached    func(chunk.ID) []byte // the directories of the scan
 
 	scanned differences
 }
@@ -55,12 +55,12 @@ func NewWatch(repo *snapshot.Catalog, run *snapshot.Publisher, o Options) *Watch
 	if o.Repos == nil {
 		o.Repos = func() []*snapshot.Catalog { return nil }
 	}
-	return &Watch{o: o, repo: repo, run: run, others: sync.OnceValue(o.Repos)}
+	return &Watch{options: o, repo: repo, publisher: run, others: sync.OnceValue(o.Repos)}
 }
 
 // Scanned shows the Watch a directory that the scan has found changed. This is optional, but makes a judgment faster.
 func (w *Watch) Scanned(old, fresh tree.Listing) {
-	if !w.o.Off {
+	if !w.options.Off {
 		w.scanned.add(old, fresh)
 	}
 }
@@ -108,7 +108,7 @@ func (w *Watch) sides(st *store.Store, all []*snapshot.Snapshot, sources []strin
 
 // here returns this machine's backups of some sources in this repository, oldest first.
 func (w *Watch) here(sources ...string) []Side {
-	all := w.sides(w.repo.Store, w.repo.Own(w.run.All), sources)
+	all := w.sides(w.repo.Store, w.repo.Own(w.publisher.All), sources)
 	sortSides(all)
 	return all
 }
@@ -127,27 +127,27 @@ func (w *Watch) everywhere(ctx context.Context, sources ...string) []Side {
 // [Judgment.Judge] before s is published, and [Judgment.Commit] afterwards.
 func (w *Watch) Begin(ctx context.Context, s *snapshot.Snapshot, cached func(chunk.ID) []byte) *Judgment {
 	w.cached = cached
-	w.run.Stamp(s)
-	j := &Judgment{w: w, now: Side{Snapshot: s, Key: KeyOf(w.repo.Store), Node: w.node}}
+	w.publisher.Stamp(s)
+	j := &Judgment{watch: w, now: Side{Snapshot: s, Key: KeyOf(w.repo.Store), Node: w.node}}
 	if j.off() {
 		return j
 	}
 
 	j.here = w.here(s.Source)
-	j.record, _ = w.o.Cache.load(s.History, s.Source)
+	j.state, _ = w.options.Cache.load(s.History, s.Source)
 
-	// The record stands for the other targets, once a backup has written it.
+	// The state stands for the other targets, once a backup has written it.
 	j.known = j.here
-	if j.record.Last == nil {
+	if j.state.Last == nil {
 		j.known = w.everywhere(ctx, s.Source)
 	}
-	j.record.learn(snapshots(j.known))
-	j.record.Ahead = s.Order().Sub(s.Time)
+	j.state.absorb(snapshots(j.known))
+	j.state.Ahead = s.Order().Sub(s.Time)
 
 	j.previous = j.lastComplete(j.known)
-	last := j.record.Last.snapshot(s.History)
+	last := j.state.Last.snapshot(s.History)
 	if last != nil && (j.previous.Snapshot == nil || last.Order().After(j.previous.Order())) {
-		j.previous = Side{Snapshot: last, Key: j.record.Last.Key, Node: w.node}
+		j.previous = Side{Snapshot: last, Key: j.state.Last.Key, Node: w.node}
 	}
 
 	// A loss should begin at a backup in this repository, so that this target alone can undo it.

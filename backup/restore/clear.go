@@ -9,9 +9,9 @@ import (
 
 // clearOthers moves files to Replaced if the snapshot does not contain them. A mounted file system stays if the
 // snapshot does not describe it.
-func (x *restorer) clearOthers(d *outDir, entries []tree.Entry) {
-	foreignMount := d.mounted && d.e.Flags&tree.Mounted == 0
-	if d.fresh || foreignMount || (x.o.SpareCaches && isCache(d.Dir)) {
+func (r *restorer) clearOthers(d *outDir, entries []tree.Entry) {
+	foreignMount := d.mounted && d.entry.Flags&tree.Mounted == 0
+	if d.fresh || foreignMount || (r.options.SpareCaches && isCache(d.Dir)) {
 		return
 	}
 	names, err := d.Names()
@@ -20,8 +20,8 @@ func (x *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 	}
 
 	saved := make(map[string]bool, len(entries))
-	naming := x.naming()
-	for _, name := range x.fit(entries) {
+	naming := r.naming()
+	for _, name := range r.fitNames(entries) {
 		saved[naming.Key(name)] = true
 	}
 
@@ -34,15 +34,15 @@ func (x *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 		case isLog && saved[naming.Key(db)] && d.regular(name).Type != 0 && d.hasDatabase(db):
 			// It moves with its database, or stays.
 		case isTemp(name):
-			x.touch(d)
+			r.touch(d)
 			err = errors.Join(err, d.Remove(name))
 		default:
-			x.clear(d, name)
+			r.clear(d, name)
 		}
 	}
 
 	if err != nil {
-		x.log.Warn(d.path, err)
+		r.log.Warn(d.path, err)
 	}
 }
 
@@ -52,23 +52,23 @@ func isCache(d *osfs.Dir) bool {
 }
 
 // clear moves a file or directory to Replaced, without the files that Exact must not touch. It reports errors.
-func (x *restorer) clear(d *outDir, name string) {
-	some, all, err := x.spares(d.Dir, name, tree.Join(d.rel, name))
+func (r *restorer) clear(d *outDir, name string) {
+	some, all, err := r.spares(d.Dir, name, tree.Join(d.rel, name))
 	switch {
 	case err != nil || all:
 		// Nothing moves.
 	case some:
-		err = x.clearInside(d, name)
+		err = r.clearInside(d, name)
 	default:
-		err = x.putAside(d, &tree.Entry{Name: name})
+		err = r.putAside(d, &tree.Entry{Name: name})
 	}
 	if unlessGone(err) != nil {
-		x.log.Failed(tree.Join(d.path, name), err)
+		r.log.Failed(tree.Join(d.path, name), err)
 	}
 }
 
 // clearInside clears the entries of a directory that must stay, because some of its files must.
-func (x *restorer) clearInside(d *outDir, name string) (err error) {
+func (r *restorer) clearInside(d *outDir, name string) (err error) {
 	sub := &outDir{
 		parent:   d,
 		name:     name,
@@ -86,25 +86,25 @@ func (x *restorer) clearInside(d *outDir, name string) (err error) {
 	}
 
 	// finishDirs restores the mode of each directory in the list.
-	x.enter(sub, &old)
-	x.all = append(x.all, sub)
+	r.enter(sub, &old)
+	r.dirs = append(r.dirs, sub)
 
 	names, err := sub.Names()
 	for _, n := range names {
-		x.clear(sub, n)
+		r.clear(sub, n)
 	}
 	return err
 }
 
 // spares reports whether some or all of the files at or below a name must stay in spite of Exact. Exact never touches
 // coffer's files, mounted file systems, sockets, and files that backups leave out. rel is the path in the snapshot.
-func (x *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err error) {
+func (r *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err error) {
 	var e tree.Entry
 	if err := in.Stat(name, &e); err != nil {
 		return false, false, err
 	}
 
-	if x.sparesEntry(&e, rel) {
+	if r.sparesEntry(&e, rel) {
 		return true, true, nil
 	}
 	if e.Type != tree.Dir {
@@ -125,13 +125,13 @@ func (x *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err e
 	}
 
 	for _, child := range names {
-		marksCache := x.o.SpareCaches && child == osfs.CacheTag && isCache(d)
-		marksTarget := osfs.IsTargetFile(child) && x.isTarget(d, child)
+		marksCache := r.options.SpareCaches && child == osfs.CacheTag && isCache(d)
+		marksTarget := osfs.IsTargetFile(child) && r.isTarget(d, child)
 		if marksCache || marksTarget {
 			return true, true, nil
 		}
 
-		found, _, err := x.spares(d, child, tree.Join(rel, child))
+		found, _, err := r.spares(d, child, tree.Join(rel, child))
 		if err != nil {
 			return some, false, err
 		}
@@ -141,22 +141,22 @@ func (x *restorer) spares(in *osfs.Dir, name, rel string) (some, all bool, err e
 }
 
 // sparesEntry reports whether an existing file or directory must stay, whatever it contains.
-func (x *restorer) sparesEntry(e *tree.Entry, rel string) bool {
+func (r *restorer) sparesEntry(e *tree.Entry, rel string) bool {
 	isDir := e.Type == tree.Dir
 	isSocket := e.Type == 0
 	isMountPoint := isDir && e.Flags&tree.Mounted != 0
-	if isSocket || isMountPoint || x.isOwn(e) || x.rules.Match(rel, isDir) {
+	if isSocket || isMountPoint || r.isOwn(e) || r.rules.Match(rel, isDir) {
 		return true
 	}
 
 	// Backups lack a file that exists only in the cloud, and its removal would reach the cloud.
-	leftOut := x.o.Spare != nil && x.o.Spare(rel, isDir, e.Size)
+	leftOut := r.options.Spare != nil && r.options.Spare(rel, isDir, e.Size)
 	return leftOut || e.InCloud
 }
 
 // isTarget reports whether a directory contains backups. file is the name of the file that identifies
 // a target.
-func (x *restorer) isTarget(d *osfs.Dir, file string) bool {
+func (r *restorer) isTarget(d *osfs.Dir, file string) bool {
 	b, err := d.ReadSmall(file, 1<<20)
-	return err == nil && osfs.IsTarget(b, []string{x.st.Target()})
+	return err == nil && osfs.IsTarget(b, []string{r.store.Target()})
 }

@@ -26,19 +26,19 @@ func discardName(name string) string { return ".coffer-discard-" + tempName(name
 
 // discard gives the name of old to the complete file e, and deletes old. If a program has just saved old, it moves to
 // Replaced instead.
-func (x *restorer) discard(d *outDir, e, old *tree.Entry) error {
+func (r *restorer) discard(d *outDir, e, old *tree.Entry) error {
 	// A restore that was killed may have left an edit under this name.
 	aside := discardName(old.Name)
 	var left tree.Entry
 	if d.Stat(aside, &left) == nil {
-		if err := x.putAside(d, &left); err != nil {
+		if err := r.putAside(d, &left); err != nil {
 			return err
 		}
 	}
 
 	made := creation(e)
 	made.Discarded = true
-	x.record.add(d.below(old.Name), made)
+	r.undo.add(d.relPathOf(old.Name), made)
 	moved, err := swap(d.Dir, old.Name, d.Dir, aside)
 	if !moved {
 		return err
@@ -48,20 +48,20 @@ func (x *restorer) discard(d *outDir, e, old *tree.Entry) error {
 	if err == nil && d.Stat(aside, &now) == nil && versionOf(&now) == versionOf(old) {
 		return d.Remove(aside)
 	}
-	return errors.Join(err, x.keepEdit(d, e, old))
+	return errors.Join(err, r.keepEdit(d, e, old))
 }
 
 // keepEdit moves the file with the discardName of old to Replaced. e is the restored file.
-func (x *restorer) keepEdit(d *outDir, e, old *tree.Entry) error {
+func (r *restorer) keepEdit(d *outDir, e, old *tree.Entry) error {
 	aside := discardName(old.Name)
-	if err := x.moveEdit(d, e, old); err != nil {
+	if err := r.moveEdit(d, e, old); err != nil {
 		return fmt.Errorf("a program has just saved it, and this version is now called %s: %w", aside, err)
 	}
 	return nil
 }
 
-func (x *restorer) moveEdit(d *outDir, e, old *tree.Entry) error {
-	kept, err := x.prepare(d, old, creation(e))
+func (r *restorer) moveEdit(d *outDir, e, old *tree.Entry) error {
+	kept, err := r.prepareMove(d, old, creation(e))
 	if err != nil {
 		return err
 	}
@@ -69,6 +69,6 @@ func (x *restorer) moveEdit(d *outDir, e, old *tree.Entry) error {
 		return err
 	}
 
-	x.moved(d, old.Name, kept)
+	r.reportMoved(d, old.Name, kept)
 	return nil
 }

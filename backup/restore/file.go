@@ -15,43 +15,43 @@ import (
 
 // outFile is a file that is being written. Its chunks arrive in any order, and concurrently.
 type outFile struct {
-	x   *restorer
-	dir *outDir
-	e   *tree.Entry
+	restorer *restorer
+	dir      *outDir
+	entry    *tree.Entry
 
-	left   atomic.Int32 // chunks to come
-	failed atomic.Bool
-	mu     sync.Mutex
-	file   *osfs.File // nil: not open
-	users  int        // of file
-	made   bool
-	ino    uint64 // inode of the file with the tempName, while it is closed
+	pending atomic.Int32 // chunks to come
+	failed  atomic.Bool
+	mu      sync.Mutex
+	file    *osfs.File // nil: not open
+	users   int        // of file
+	created bool
+	inode   uint64 // inode of the file with the tempName, while it is closed
 
 	replaces fileVersion // the existing file when this file was planned
 
-	recorded bool // the record for Undo contains this file
-	waits    bool // it belongs to a database, and keeps its tempName when it is complete
+	recorded   bool // the record for Undo contains this file
+	inDatabase bool // it belongs to a database, and keeps its tempName when it is complete
 }
 
 // inProgress reports whether chunks of the file are still to come.
-func (f *outFile) inProgress() bool { return f.left.Load() > 0 && !f.failed.Load() }
+func (f *outFile) inProgress() bool { return f.pending.Load() > 0 && !f.failed.Load() }
 
 // write writes one chunk. After the last chunk, it completes the file.
 func (f *outFile) write(off int64, data []byte) {
 	file, err := f.acquire()
 	if err != nil {
 		f.giveUp(err)
-		f.left.Add(-1)
+		f.pending.Add(-1)
 		return
 	}
 
 	if err := f.put(file, off, data); err != nil {
 		f.giveUp(err)
 	} else {
-		f.x.doneBytes.Add(int64(len(data)))
+		f.restorer.doneBytes.Add(int64(len(data)))
 	}
 
-	last := f.left.Add(-1) == 0
+	last := f.pending.Add(-1) == 0
 	if last && !f.failed.Load() {
 		f.complete(file)
 	}
@@ -64,7 +64,7 @@ const zeroBlock = 4 << 10
 // put writes data. In a file with holes, blocks of zeros become holes, because a backup lists only the
 // longest holes of a file.
 func (f *outFile) put(file *osfs.File, off int64, data []byte) error {
-	if len(f.e.Holes) == 0 {
+	if len(f.entry.Holes) == 0 {
 		_, err := file.WriteAt(data, off)
 		return err
 	}
@@ -102,16 +102,16 @@ func isZero(b []byte) bool { return len(b) == 0 || (b[0] == 0 && bytes.Equal(b[1
 
 // complete sets the size and metadata of a file whose data is written.
 func (f *outFile) complete(file *osfs.File) {
-	if len(f.e.Holes) > 0 {
-		if err := file.Truncate(f.e.Size); err != nil {
+	if len(f.entry.Holes) > 0 {
+		if err := file.Truncate(f.entry.Size); err != nil {
 			f.giveUp(fmt.Errorf("setting the size: %w", err))
 			return
 		}
 	}
-	if err := file.Apply(f.e, f.dir.ours); err != nil {
-		f.x.notApplied(tree.Join(f.dir.path, f.e.Name), f.e, err)
+	if err := file.Apply(f.entry, f.dir.ours); err != nil {
+		f.restorer.notApplied(tree.Join(f.dir.path, f.entry.Name), f.entry, err)
 	}
-	if f.x.o.SyncEach {
+	if f.restorer.options.SyncEach {
 		if err := file.Sync(); err != nil {
 			f.giveUp(fmt.Errorf("syncing: %w", err))
 			return
@@ -123,14 +123,14 @@ func (f *outFile) complete(file *osfs.File) {
 		f.giveUp(errTwice)
 		return
 	}
-	if f.waits {
+	if f.inDatabase {
 		return
 	}
-	if err := f.x.place(f.dir, f.e, f.replaces, f.recorded); err != nil {
+	if err := f.restorer.install(f.dir, f.entry, f.replaces, f.recorded); err != nil {
 		f.giveUp(err)
 		return
 	}
-	f.x.doneFiles.Add(1)
+	f.restorer.doneFiles.Add(1)
 }
 
 // errTwice means that another restore writes the same file. Both give up.
@@ -157,8 +157,8 @@ func (f *outFile) acquire() (*osfs.File, error) {
 			return nil, fmt.Errorf("opening: %w", err)
 		}
 		f.file = file
-		f.made = true
-		f.x.openFiles.Add(1)
+		f.created = true
+		f.restorer.openFiles.Add(1)
 	}
 	f.users++
 	return f.file, nil
@@ -166,8 +166,8 @@ func (f *outFile) acquire() (*osfs.File, error) {
 
 // open creates the file under its tempName, or opens it again. The caller holds f.mu.
 func (f *outFile) open() (*osfs.File, error) {
-	temp := tempName(f.e.Name)
-	if !f.made {
+	temp := tempName(f.entry.Name)
+	if !f.created {
 		return f.create(temp)
 	}
 
@@ -175,7 +175,7 @@ func (f *outFile) open() (*osfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if file.Inode() != f.ino {
+	if file.Inode() != f.inode {
 		file.Close()
 		return nil, errTwice
 	}
@@ -183,7 +183,7 @@ func (f *outFile) open() (*osfs.File, error) {
 }
 
 func (f *outFile) create(temp string) (*osfs.File, error) {
-	f.x.touch(f.dir)
+	f.restorer.touch(f.dir)
 	file, err := f.dir.Create(temp)
 	if errors.Is(err, fs.ErrExist) {
 		// A restore that was killed has left this file.
@@ -196,7 +196,7 @@ func (f *outFile) create(temp string) (*osfs.File, error) {
 		return nil, err
 	}
 
-	if len(f.e.Holes) > 0 {
+	if len(f.entry.Holes) > 0 {
 		file.Sparse()
 	}
 	return file, nil
@@ -208,7 +208,7 @@ func (f *outFile) release(last bool) {
 	defer f.mu.Unlock()
 
 	f.users--
-	if f.users == 0 && (last || f.failed.Load() || f.x.openFiles.Load() > maxOpenFiles) {
+	if f.users == 0 && (last || f.failed.Load() || f.restorer.openFiles.Load() > maxOpenFiles) {
 		f.close()
 	}
 }
@@ -219,31 +219,31 @@ func (f *outFile) close() {
 		return
 	}
 
-	if f.left.Load() > 0 {
-		f.ino = f.file.Inode()
+	if f.pending.Load() > 0 {
+		f.inode = f.file.Inode()
 	}
 	f.file.Close()
 	f.file = nil
-	f.x.openFiles.Add(-1)
+	f.restorer.openFiles.Add(-1)
 }
 
 // abandon closes and removes all incomplete files after an error. The caller ensures that nothing
 // writes any more.
-func (x *restorer) abandon() {
-	for _, f := range x.batch {
+func (r *restorer) abandon() {
+	for _, f := range r.batch {
 		f.mu.Lock()
 		f.close()
-		if f.made && f.inProgress() {
-			if err := f.dir.Remove(tempName(f.e.Name)); err != nil {
-				x.log.Warn(tree.Join(f.dir.path, f.e.Name), err)
+		if f.created && f.inProgress() {
+			if err := f.dir.Remove(tempName(f.entry.Name)); err != nil {
+				r.log.Warn(tree.Join(f.dir.path, f.entry.Name), err)
 			}
 		}
 		f.mu.Unlock()
 	}
 
-	x.placeDatabases(true)
-	for _, d := range slices.Backward(x.all) {
-		x.relock(d)
+	r.installDatabases(true)
+	for _, d := range slices.Backward(r.dirs) {
+		r.restoreMode(d)
 	}
 }
 
@@ -257,8 +257,8 @@ func (f *outFile) giveUp(err error) {
 	if f.users == 0 {
 		f.close()
 	}
-	if f.made {
-		err = errors.Join(err, f.dir.Remove(tempName(f.e.Name)))
+	if f.created {
+		err = errors.Join(err, f.dir.Remove(tempName(f.entry.Name)))
 	}
-	f.x.log.Failed(tree.Join(f.dir.path, f.e.Name), err)
+	f.restorer.log.Failed(tree.Join(f.dir.path, f.entry.Name), err)
 }

@@ -97,7 +97,7 @@ func (m *idMap) find(id uint32) uint32 {
 
 // notApplied records why a file lacks attributes of e. Another owner is no warning for each file, because a user who is
 // not root gets it for all files of an account that she no longer has.
-func (x *restorer) notApplied(path string, e *tree.Entry, err error) {
+func (r *restorer) notApplied(path string, e *tree.Entry, err error) {
 	causes := []error{err}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		causes = joined.Unwrap()
@@ -107,14 +107,14 @@ func (x *restorer) notApplied(path string, e *tree.Entry, err error) {
 	for _, cause := range causes {
 		var now *osfs.OwnerError
 		if errors.As(cause, &now) {
-			x.owners.users.refused(e.UID, now.UID)
-			x.owners.groups.refused(e.GID, now.GID)
+			r.owners.users.refused(e.UID, now.UID)
+			r.owners.groups.refused(e.GID, now.GID)
 		} else {
 			others = append(others, cause)
 		}
 	}
 	if len(others) > 0 {
-		x.log.Warn(path, errors.Join(others...))
+		r.log.Warn(path, errors.Join(others...))
 	}
 }
 

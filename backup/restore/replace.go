@@ -39,56 +39,56 @@ type keptDir struct {
 }
 
 // open returns the folder for files that are replaced in d.
-func (r *replacedDir) open(x *restorer, d *outDir) (keptDir, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.dirs == nil {
-		k, err := r.make(x)
+func (rd *replacedDir) open(r *restorer, d *outDir) (keptDir, error) {
+	rd.mu.Lock()
+	defer rd.mu.Unlock()
+	if rd.dirs == nil {
+		k, err := rd.make(r)
 		if err != nil {
 			return k, fmt.Errorf("making the folder %s: %w", Replaced, err)
 		}
-		r.dirs = map[*outDir]keptDir{r.top: k}
+		rd.dirs = map[*outDir]keptDir{rd.top: k}
 	}
-	return r.find(x, d)
+	return rd.find(r, d)
 }
 
-// find returns the counterpart of d in Replaced/TIME, and creates it if necessary. The caller holds r.mu.
-func (r *replacedDir) find(x *restorer, d *outDir) (keptDir, error) {
-	if k, ok := r.dirs[d]; ok {
+// find returns the counterpart of d in Replaced/TIME, and creates it if necessary. The caller holds rd.mu.
+func (rd *replacedDir) find(r *restorer, d *outDir) (keptDir, error) {
+	if k, ok := rd.dirs[d]; ok {
 		return k, nil
 	}
-	up, err := r.find(x, d.parent)
+	up, err := rd.find(r, d.parent)
 	if err != nil {
 		return up, err
 	}
 
 	kept := keptDir{path: up.path + "/" + d.name}
-	x.record.add(kept.path, step{Type: tree.Dir})
+	r.undo.add(kept.path, step{Type: tree.Dir})
 	kept.Dir, err = ensureDir(up.Dir, d.name, d.Dir, 0)
 	if err != nil {
 		return kept, err
 	}
-	r.dirs[d] = kept
+	rd.dirs[d] = kept
 	return kept, nil
 
 }
 
 // make creates the folder Replaced/TIME. If this name is taken, it appends a number.
-func (r *replacedDir) make(x *restorer) (k keptDir, err error) {
-	x.touch(r.top)
-	if errors.Is(r.top.Stat(Replaced, new(tree.Entry)), fs.ErrNotExist) {
-		x.record.add(r.top.below(Replaced), step{Type: tree.Dir})
+func (rd *replacedDir) make(r *restorer) (k keptDir, err error) {
+	r.touch(rd.top)
+	if errors.Is(rd.top.Stat(Replaced, new(tree.Entry)), fs.ErrNotExist) {
+		r.undo.add(rd.top.relPathOf(Replaced), step{Type: tree.Dir})
 	}
 
-	parent, err := ensureDir(r.top.Dir, Replaced, r.top.Dir, 0o700)
+	parent, err := ensureDir(rd.top.Dir, Replaced, rd.top.Dir, 0o700)
 	if err != nil {
 		return k, err
 	}
 
-	at := x.started.Format("2006-01-02 15.04")
+	at := r.started.Format("2006-01-02 15.04")
 	for n := 2; ; n++ {
-		k.path = r.top.below(Replaced + "/" + at)
-		x.record.add(k.path, step{Type: tree.Dir})
+		k.path = rd.top.relPathOf(Replaced + "/" + at)
+		r.undo.add(k.path, step{Type: tree.Dir})
 		err := parent.Mkdir(at)
 		if err == nil {
 			break
@@ -96,14 +96,14 @@ func (r *replacedDir) make(x *restorer) (k keptDir, err error) {
 		if !errors.Is(err, fs.ErrExist) {
 			return k, err
 		}
-		at = x.started.Format("2006-01-02 15.04 ") + strconv.Itoa(n)
+		at = r.started.Format("2006-01-02 15.04 ") + strconv.Itoa(n)
 	}
 
-	k.Dir, err = ensureDir(parent, at, r.top.Dir, 0o700)
+	k.Dir, err = ensureDir(parent, at, rd.top.Dir, 0o700)
 	if err != nil {
 		return k, err
 	}
-	x.log.KeptIn(tree.Join(x.o.To, k.path))
+	r.log.KeptIn(tree.Join(r.options.To, k.path))
 	return k, nil
 }
 
@@ -129,46 +129,46 @@ func ensureDir(in *osfs.Dir, name string, model *osfs.Dir, mode uint32) (*osfs.D
 	return d, nil
 }
 
-// prepare returns the folder that receives the existing file old, and records the step s.
-func (x *restorer) prepare(d *outDir, old *tree.Entry, s step) (keptDir, error) {
-	if x.holdsOwn(old) {
+// prepareMove returns the folder that receives the existing file old, and records the step s.
+func (r *restorer) prepareMove(d *outDir, old *tree.Entry, s step) (keptDir, error) {
+	if r.holdsOwn(old) {
 		return keptDir{}, errHoldsOwn
 	}
-	kept, err := d.replaced.open(x, d)
+	kept, err := d.replaced.open(r, d)
 	if err != nil {
 		return kept, err
 	}
 
-	x.touch(d)
+	r.touch(d)
 	s.Kept = []byte(kept.path + "/" + old.Name)
 	s.Old = old.Inode
-	x.record.add(d.below(old.Name), s)
+	r.undo.add(d.relPathOf(old.Name), s)
 	return kept, nil
 }
 
 // putAside moves an existing file to Replaced. old is the result of Stat.
-func (x *restorer) putAside(d *outDir, old *tree.Entry) error {
-	kept, err := x.prepare(d, old, step{})
+func (r *restorer) putAside(d *outDir, old *tree.Entry) error {
+	kept, err := r.prepareMove(d, old, step{})
 	if err != nil {
 		return err
 	}
-	return x.moveAway(d, old.Name, kept)
+	return r.moveAway(d, old.Name, kept)
 }
 
-func (x *restorer) moveAway(d *outDir, name string, kept keptDir) error {
+func (r *restorer) moveAway(d *outDir, name string, kept keptDir) error {
 	if err := move((*osfs.Dir).MoveAway, d.Dir, name, kept.Dir, name); err != nil {
 		return fmt.Errorf("moving the existing file to %s: %w", Replaced, err)
 	}
-	x.moved(d, name, kept)
+	r.reportMoved(d, name, kept)
 	return nil
 }
 
-func (x *restorer) moved(d *outDir, name string, kept keptDir) {
-	x.log.Replaced(tree.Join(d.path, name), tree.Join(x.o.To, kept.path+"/"+name))
+func (r *restorer) reportMoved(d *outDir, name string, kept keptDir) {
+	r.log.Replaced(tree.Join(d.path, name), tree.Join(r.options.To, kept.path+"/"+name))
 }
 
 // replace gives the name of old to the complete file with its tempName, and moves old to Replaced.
-func (x *restorer) replace(d *outDir, old *tree.Entry) error {
+func (r *restorer) replace(d *outDir, old *tree.Entry) error {
 	name := old.Name
 	var e tree.Entry
 	if err := d.Stat(tempName(name), &e); err != nil {
@@ -177,14 +177,14 @@ func (x *restorer) replace(d *outDir, old *tree.Entry) error {
 
 	s := creation(&e)
 	s.New = e.Inode
-	kept, err := x.prepare(d, old, s)
+	kept, err := r.prepareMove(d, old, s)
 	if err != nil {
 		return err
 	}
 
 	moved, err := swap(d.Dir, name, kept.Dir, name)
 	if moved {
-		x.moved(d, name, kept)
+		r.reportMoved(d, name, kept)
 	}
 	return err
 }
@@ -261,9 +261,9 @@ const tempPrefix = ".coffer-restore-"
 func isTemp(name string) bool { return strings.HasPrefix(name, tempPrefix) }
 
 // create calls makeAs to create a file under a temporary name, and then renames the file to name. For replaces, see
-// [restorer.place].
-func (x *restorer) create(d *outDir, name string, replaces fileVersion, makeAs func(name string) error) (err error) {
-	x.touch(d)
+// [restorer.install].
+func (r *restorer) create(d *outDir, name string, replaces fileVersion, makeAs func(name string) error) (err error) {
+	r.touch(d)
 	temp := tempName(name)
 	defer func() {
 		if err != nil {
@@ -283,18 +283,18 @@ func (x *restorer) create(d *outDir, name string, replaces fileVersion, makeAs f
 		return err
 	}
 	e.Name = name
-	return x.place(d, &e, replaces, false)
+	return r.install(d, &e, replaces, false)
 }
 
-// place renames a complete file from its tempName. An existing file of that name moves to Replaced, even if it has
+// install renames a complete file from its tempName. An existing file of that name moves to Replaced, even if it has
 // appeared a moment ago. With Options.Discard, the existing file is deleted if it still has the version replaces.
 // recorded means that the record for Undo already contains the new file.
-func (x *restorer) place(d *outDir, e *tree.Entry, replaces fileVersion, recorded bool) error {
+func (r *restorer) install(d *outDir, e *tree.Entry, replaces fileVersion, recorded bool) error {
 	var old tree.Entry
 	nameIsFree := d.fresh || errors.Is(d.Stat(e.Name, &old), fs.ErrNotExist)
 	if nameIsFree {
 		if !recorded {
-			x.record.add(d.below(e.Name), creation(e))
+			r.undo.add(d.relPathOf(e.Name), creation(e))
 		}
 		err := move((*osfs.Dir).Move, d.Dir, tempName(e.Name), d.Dir, e.Name)
 		if !errors.Is(err, fs.ErrExist) {
@@ -305,20 +305,20 @@ func (x *restorer) place(d *outDir, e *tree.Entry, replaces fileVersion, recorde
 	if err := d.Stat(e.Name, &old); err != nil {
 		return fmt.Errorf("examining the existing file: %w", err)
 	}
-	if x.o.Discard && old.Type == tree.File && e.Type == tree.File && versionOf(&old) == replaces {
-		return x.discard(d, e, &old)
+	if r.options.Discard && old.Type == tree.File && e.Type == tree.File && versionOf(&old) == replaces {
+		return r.discard(d, e, &old)
 	}
-	return x.replace(d, &old)
+	return r.replace(d, &old)
 }
 
 // isOwn reports whether this is one of coffer's own files or folders.
-func (x *restorer) isOwn(e *tree.Entry) bool {
-	return e.Inode != 0 && x.own[linkKey{e.Device, e.Inode}] == ownItself
+func (r *restorer) isOwn(e *tree.Entry) bool {
+	return e.Inode != 0 && r.own[linkKey{e.Device, e.Inode}] == ownItself
 }
 
 // holdsOwn reports whether a folder contains some of coffer's own files.
-func (x *restorer) holdsOwn(e *tree.Entry) bool {
-	return e.Inode != 0 && x.own[linkKey{e.Device, e.Inode}] == ownInside
+func (r *restorer) holdsOwn(e *tree.Entry) bool {
+	return e.Inode != 0 && r.own[linkKey{e.Device, e.Inode}] == ownInside
 }
 
 var errHoldsOwn = errors.New("a folder of this name contains coffer's own files")
@@ -330,25 +330,25 @@ const (
 )
 
 // findOwn finds coffer's own files by their inodes, because other paths may lead to them, too.
-func (x *restorer) findOwn() {
-	x.own = make(map[linkKey]int)
-	for _, path := range x.o.Own {
-		x.markOwn(path, ownItself)
+func (r *restorer) findOwn() {
+	r.own = make(map[linkKey]int)
+	for _, path := range r.options.Own {
+		r.markOwn(path, ownItself)
 		for path != filepath.Dir(path) {
 			path = filepath.Dir(path)
-			x.markOwn(path, ownInside)
+			r.markOwn(path, ownInside)
 		}
 	}
 }
 
 // markOwn notes the file at path, if it exists. The mark ownItself is never replaced.
-func (x *restorer) markOwn(path string, mark int) {
+func (r *restorer) markOwn(path string, mark int) {
 	e, err := osfs.Stat(path)
 	if err != nil {
 		return
 	}
 	key := linkKey{e.Device, e.Inode}
-	if x.own[key] != ownItself {
-		x.own[key] = mark
+	if r.own[key] != ownItself {
+		r.own[key] = mark
 	}
 }

@@ -81,22 +81,22 @@ type Options struct {
 
 // restorer is the state of one restore.
 type restorer struct {
-	st     *store.Store
-	saved  *Snapshot
-	o      *Options
-	rules  ignore.Rules
-	owners *owners
-	own    map[linkKey]int // by inode: ownItself or ownInside
-	record *record
-	top    *outDir
-	made   bool // To was created by this restore, or by an earlier one that was interrupted
-	all    []*outDir
-	first  map[linkKey]*outFile // for files with several names: the first restored one
-	shared map[linkKey]bool     // existing files with several names that stay, by inode
-	links  []hardLink
-	naming func() osfs.Naming // of the target's file system
-	ctx    context.Context
-	buf    []byte
+	store      *store.Store
+	saved      *Snapshot
+	options    *Options
+	rules      ignore.Rules
+	owners     *owners
+	own        map[linkKey]int // by inode: ownItself or ownInside
+	undo       *undoRecord
+	top        *outDir
+	topIsNew   bool // To was created by this restore, or by an earlier one that was interrupted
+	dirs       []*outDir
+	firstLinks map[linkKey]*outFile // for files with several names: the first restored one
+	shared     map[linkKey]bool     // existing files with several names that stay, by inode
+	links      []hardLink
+	naming     func() osfs.Naming // of the target's file system
+	ctx        context.Context
+	buf        []byte
 
 	wants   map[pack.Name]*packWants // chunks that the batch needs
 	waiting int                      // number of chunks in wants
@@ -105,11 +105,11 @@ type restorer struct {
 	databases        map[string]bool // paths of the SQLite databases that are planned
 	waitingDatabases []*database
 
-	started                        time.Time
-	allFiles, allBytes             atomic.Int64
-	doneFiles, doneBytes, received atomic.Int64
-	others, nDirs, kept, openFiles atomic.Int64
-	planned                        atomic.Bool
+	started                           time.Time
+	allFiles, allBytes                atomic.Int64
+	doneFiles, doneBytes, received    atomic.Int64
+	others, dirCount, kept, openFiles atomic.Int64
+	planned                           atomic.Bool
 
 	log report.Log
 }
@@ -117,8 +117,8 @@ type restorer struct {
 // want is a chunk that a file needs at an offset.
 type want struct {
 	store.Want
-	f   *outFile
-	off int64
+	file *outFile
+	off  int64
 }
 
 // packWants are the chunks that are wanted from a pack.
@@ -130,44 +130,44 @@ type packWants struct {
 // Run restores files. It reports files that are damaged in the repository, and continues. It returns
 // an error only if the whole restore fails.
 func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Report, error) {
-	x := &restorer{
-		st:        st,
-		saved:     &s,
-		o:         &o,
-		ctx:       ctx,
-		rules:     ignore.New(o.Exclude),
-		owners:    newOwners(s.Users, s.Groups),
-		databases: make(map[string]bool),
-		first:     make(map[linkKey]*outFile),
-		shared:    make(map[linkKey]bool),
-		wants:     make(map[pack.Name]*packWants),
-		started:   time.Now(),
+	r := &restorer{
+		store:      st,
+		saved:      &s,
+		options:    &o,
+		ctx:        ctx,
+		rules:      ignore.New(o.Exclude),
+		owners:     newOwners(s.Users, s.Groups),
+		databases:  make(map[string]bool),
+		firstLinks: make(map[linkKey]*outFile),
+		shared:     make(map[linkKey]bool),
+		wants:      make(map[pack.Name]*packWants),
+		started:    time.Now(),
 	}
-	x.naming = sync.OnceValue(func() osfs.Naming { return x.top.Naming(tempName("naming")) })
-	x.log.OnFailure = o.Failed
-	x.findOwn()
+	r.naming = sync.OnceValue(func() osfs.Naming { return r.top.Naming(tempName("naming")) })
+	r.log.OnFailure = o.Failed
+	r.findOwn()
 
-	err := x.run(ctx)
+	err := r.run(ctx)
 	if err != nil {
-		x.abandon()
+		r.abandon()
 	}
 
-	if x.top != nil && x.top.Dir != nil {
-		x.top.Close()
+	if r.top != nil && r.top.Dir != nil {
+		r.top.Close()
 	}
-	recordErr := x.record.close(err == nil)
+	recordErr := r.undo.close(err == nil)
 
-	rep := x.log.Report(report.Statistics{
-		Files:     x.doneFiles.Load(),
-		Bytes:     x.doneBytes.Load(),
-		Dirs:      x.nDirs.Load(),
-		Others:    x.others.Load(),
-		Unchanged: x.kept.Load(),
-		Read:      x.received.Load(),
+	rep := r.log.Report(report.Statistics{
+		Files:     r.doneFiles.Load(),
+		Bytes:     r.doneBytes.Load(),
+		Dirs:      r.dirCount.Load(),
+		Others:    r.others.Load(),
+		Unchanged: r.kept.Load(),
+		Read:      r.received.Load(),
 	})
-	rep.Took = time.Since(x.started)
+	rep.Took = time.Since(r.started)
 	rep.Unowned = !osfs.HasOwners && len(s.Users) > 0
-	rep.NewOwners = x.owners.changes()
+	rep.NewOwners = r.owners.changes()
 
 	// The disk with the record may be full or read-only, although all files have arrived on another disk.
 	if recordErr != nil {
@@ -177,36 +177,36 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 }
 
 // run takes the steps of a restore in their order.
-func (x *restorer) run(ctx context.Context) error {
-	stopProgress := report.Every(x.o.Progress, x.progress)
+func (r *restorer) run(ctx context.Context) error {
+	stopProgress := report.Every(r.options.Progress, r.progress)
 	defer stopProgress()
 
-	if err := x.st.Skim(ctx); err != nil {
+	if err := r.store.Skim(ctx); err != nil {
 		return err
 	}
-	if err := x.open(); err != nil {
-		return err
-	}
-
-	if err := x.plan(ctx); err != nil {
-		return err
-	}
-	x.planned.Store(true)
-	if err := x.finishBatch(ctx); err != nil {
-		return err
-	}
-	if err := x.link(ctx); err != nil {
+	if err := r.open(); err != nil {
 		return err
 	}
 
-	x.finishDirs()
-	return x.sync()
+	if err := r.plan(ctx); err != nil {
+		return err
+	}
+	r.planned.Store(true)
+	if err := r.finishBatch(ctx); err != nil {
+		return err
+	}
+	if err := r.createLinks(ctx); err != nil {
+		return err
+	}
+
+	r.finishDirs()
+	return r.sync()
 }
 
 // sync makes each file system of the target durable. An error may mean that its disk has lost written files.
-func (x *restorer) sync() error {
-	for _, d := range x.all {
-		if d != x.top && !d.mounted {
+func (r *restorer) sync() error {
+	for _, d := range r.dirs {
+		if d != r.top && !d.mounted {
 			continue
 		}
 		if err := d.Sync(); err != nil {
@@ -217,73 +217,73 @@ func (x *restorer) sync() error {
 }
 
 // finishBatch fetches the planned chunks.
-func (x *restorer) finishBatch(ctx context.Context) error {
-	if err := x.fetch(ctx); err != nil {
+func (r *restorer) finishBatch(ctx context.Context) error {
+	if err := r.fetch(ctx); err != nil {
 		return err
 	}
-	clear(x.wants)
-	x.waiting = 0
+	clear(r.wants)
+	r.waiting = 0
 
 	// The last file may continue in the next batch.
-	end := len(x.batch)
-	if end > 0 && x.batch[end-1].inProgress() {
+	end := len(r.batch)
+	if end > 0 && r.batch[end-1].inProgress() {
 		end--
 	}
-	if x.o.Verify {
-		x.verifyAll(x.batch[:end])
+	if r.options.Verify {
+		r.verifyAll(r.batch[:end])
 	}
-	x.batch = slices.Clone(x.batch[end:])
+	r.batch = slices.Clone(r.batch[end:])
 
-	x.placeDatabases(false)
+	r.installDatabases(false)
 	return ctx.Err()
 }
 
 // verifyAll reads complete files again, and reports those with a wrong content.
-func (x *restorer) verifyAll(files []*outFile) {
+func (r *restorer) verifyAll(files []*outFile) {
 	for _, f := range files {
 		if f.failed.Load() {
 			continue
 		}
 
-		e := *f.e
-		if f.waits {
+		e := *f.entry
+		if f.inDatabase {
 			e.Name = tempName(e.Name)
 		}
-		if err := x.verify(f.dir, &e); err != nil {
+		if err := r.verify(f.dir, &e); err != nil {
 			f.failed.Store(true)
-			x.log.Failed(tree.Join(f.dir.path, f.e.Name), fmt.Errorf("verifying: %w", err))
+			r.log.Failed(tree.Join(f.dir.path, f.entry.Name), fmt.Errorf("verifying: %w", err))
 		}
 	}
 }
 
 // open creates or opens the target. The path to it may contain symlinks.
-func (x *restorer) open() (err error) {
-	x.top = &outDir{path: x.o.To}
-	x.top.replaced = &replacedDir{top: x.top}
-	x.record = newRecord(x.o)
+func (r *restorer) open() (err error) {
+	r.top = &outDir{path: r.options.To}
+	r.top.replaced = &replacedDir{top: r.top}
+	r.undo = newUndoRecord(r.options)
 
-	missing := osfs.Missing(x.o.To)
-	x.made = missing > 0
-	if x.made {
-		x.record.add("", step{Type: tree.Dir, Size: missing})
+	missing := osfs.Missing(r.options.To)
+	r.topIsNew = missing > 0
+	if r.topIsNew {
+		r.undo.add("", step{Type: tree.Dir, Size: missing})
 	}
-	x.top.Dir, err = osfs.MakeAll(x.o.To)
+	r.top.Dir, err = osfs.MakeAll(r.options.To)
 	if err != nil {
-		return fmt.Errorf("opening %s: %w", x.o.To, err)
+		return fmt.Errorf("opening %s: %w", r.options.To, err)
 	}
 	var e tree.Entry
-	if err := x.top.Stat("", &e); err != nil {
-		return fmt.Errorf("opening %s: %w", x.o.To, err)
+	if err := r.top.Stat("", &e); err != nil {
+		return fmt.Errorf("opening %s: %w", r.options.To, err)
 	}
 
-	if x.made {
+	if r.topIsNew {
 		// Some file systems have no modes.
-		_ = x.top.Chmod(unfinishedTarget)
+		_ = r.top.Chmod(unfinishedTarget)
 
 		return nil
 	}
-	x.made = x.top.unfinished()
-	x.enter(x.top, &e)
+	r.topIsNew = r.top.unfinished()
+	r.enter(r.top, &e)
 	return nil
 }
 
@@ -291,25 +291,25 @@ func (x *restorer) open() (err error) {
 const unfinishedTarget = 0o1700
 
 // plan creates the directories, and plans the files of the whole snapshot, or of Options.Paths.
-func (x *restorer) plan(ctx context.Context) error {
-	if x.saved.Root.Flags&tree.Missing != 0 {
+func (r *restorer) plan(ctx context.Context) error {
+	if r.saved.Root.Flags&tree.Missing != 0 {
 		return report.ErrNeverSaved
 	}
 
-	x.all = append(x.all, x.top)
-	if len(x.o.Paths) == 0 {
-		inPlace := x.o.To == x.saved.TopDir && !x.o.Merge
-		if !x.saved.Single && (x.made || inPlace) {
-			root := *x.saved.Root
+	r.dirs = append(r.dirs, r.top)
+	if len(r.options.Paths) == 0 {
+		inPlace := r.options.To == r.saved.TopDir && !r.options.Merge
+		if !r.saved.Single && (r.topIsNew || inPlace) {
+			root := *r.saved.Root
 			root.Xattrs = slices.Clone(root.Xattrs)
-			x.owners.apply(&root, &x.log, x.top.path)
-			x.top.e = &root
+			r.owners.apply(&root, &r.log, r.top.path)
+			r.top.entry = &root
 		}
-		return x.children(ctx, x.top, x.saved.Root, "")
+		return r.planChildren(ctx, r.top, r.saved.Root, "")
 	}
 
-	for _, p := range x.o.Paths {
-		if err := x.planPath(ctx, p); err != nil {
+	for _, p := range r.options.Paths {
+		if err := r.planPath(ctx, p); err != nil {
 			return err
 		}
 	}
@@ -317,23 +317,23 @@ func (x *restorer) plan(ctx context.Context) error {
 }
 
 // planPath plans one path, and the directories that lead to it.
-func (x *restorer) planPath(ctx context.Context, p string) error {
+func (r *restorer) planPath(ctx context.Context, p string) error {
 	names := tree.Split(p)
 	if len(names) == 0 {
-		return x.children(ctx, x.top, x.saved.Root, "")
+		return r.planChildren(ctx, r.top, r.saved.Root, "")
 	}
 
-	dir := x.saved.Root
-	at := x.top
+	dir := r.saved.Root
+	at := r.top
 	rel := ""
 	for _, name := range names[:len(names)-1] {
-		e, err := x.st.Child(ctx, dir.Subtree, name)
+		e, err := r.store.Child(ctx, dir.Subtree, name)
 		if err != nil {
 			return fmt.Errorf("%q: %w", p, err)
 		}
-		e.Name = x.nameHere(ctx, dir, name)
-		if !x.o.Strip {
-			x.adapt(at, &e, name)
+		e.Name = r.nameHere(ctx, dir, name)
+		if !r.options.Strip {
+			r.adapt(at, &e, name)
 		}
 		if e.Type != tree.Dir {
 			return fmt.Errorf("%q: %w", p, report.ErrNotExist)
@@ -341,8 +341,8 @@ func (x *restorer) planPath(ctx context.Context, p string) error {
 
 		dir = &e
 		rel = tree.Join(rel, name)
-		if !x.o.Strip {
-			at = x.makeDir(at, dir, rel, true)
+		if !r.options.Strip {
+			at = r.makeDir(at, dir, rel, true)
 		}
 		if at == nil {
 			// makeDir has reported the error.
@@ -350,76 +350,76 @@ func (x *restorer) planPath(ctx context.Context, p string) error {
 		}
 	}
 
-	e, logs, err := x.childWithLogs(ctx, dir, names[len(names)-1])
+	e, logs, err := r.childWithLogs(ctx, dir, names[len(names)-1])
 	if err != nil {
 		return fmt.Errorf("%q: %w", p, err)
 	}
 	name := e.Name
-	e.Name = x.nameHere(ctx, dir, name)
+	e.Name = r.nameHere(ctx, dir, name)
 	rel = tree.Join(rel, name)
 
-	if !x.o.Strip || e.Type != tree.Dir {
-		x.adapt(at, &e, name)
-		return x.entry(ctx, at, &e, rel, logs)
+	if !r.options.Strip || e.Type != tree.Dir {
+		r.adapt(at, &e, name)
+		return r.planEntry(ctx, at, &e, rel, logs)
 	}
-	x.owners.apply(&e, &x.log, tree.Join(at.path, name))
-	return x.planStripped(ctx, &e, rel)
+	r.owners.apply(&e, &r.log, tree.Join(at.path, name))
+	return r.planStripped(ctx, &e, rel)
 }
 
 // childWithLogs returns an entry of dir. For a file, the results are those of withLogs.
-func (x *restorer) childWithLogs(ctx context.Context, dir *tree.Entry, name string) (tree.Entry, logs, error) {
-	e, err := x.st.Child(ctx, dir.Subtree, name)
+func (r *restorer) childWithLogs(ctx context.Context, dir *tree.Entry, name string) (tree.Entry, logs, error) {
+	e, err := r.store.Child(ctx, dir.Subtree, name)
 	if err != nil || e.Type != tree.File {
 		return e, nil, err
 	}
-	return x.withLogs(dir, e)
+	return r.withLogs(dir, e)
 }
 
 // adapt gives the entry e in d its owners on this machine, and reports if its name is not savedName.
-func (x *restorer) adapt(d *outDir, e *tree.Entry, savedName string) {
+func (r *restorer) adapt(d *outDir, e *tree.Entry, savedName string) {
 	path := tree.Join(d.path, savedName)
-	x.owners.apply(e, &x.log, path)
+	r.owners.apply(e, &r.log, path)
 	if e.Name != savedName {
-		x.log.Renamed(path, e.Name)
+		r.log.Renamed(path, e.Name)
 	}
 }
 
 // planStripped plans the entries of the directory e directly in the target.
-func (x *restorer) planStripped(ctx context.Context, e *tree.Entry, rel string) error {
+func (r *restorer) planStripped(ctx context.Context, e *tree.Entry, rel string) error {
 	if e.Flags&tree.Missing != 0 {
-		x.log.Failed(tree.Join(x.top.path, e.Name), report.ErrNeverSaved)
+		r.log.Failed(tree.Join(r.top.path, e.Name), report.ErrNeverSaved)
 		return nil
 	}
 
 	// A new target is a copy of this directory.
-	if x.made && len(x.o.Paths) == 1 {
-		x.top.e = e
+	if r.topIsNew && len(r.options.Paths) == 1 {
+		r.top.entry = e
 	}
-	return x.children(ctx, x.top, e, rel)
+	return r.planChildren(ctx, r.top, e, rel)
 }
 
-// children plans the entries of a directory.
-func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel string) error {
-	entries, err := x.st.Dir(ctx, e.Subtree)
+// planChildren plans the entries of a directory.
+func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, rel string) error {
+	entries, err := r.store.Dir(ctx, e.Subtree)
 	if err != nil {
 		if ctx.Err() != nil {
 			return err
 		}
-		x.log.Failed(d.path, err)
+		r.log.Failed(d.path, err)
 		return nil
 	}
 
-	x.st.Prefetch(ctx, store.Subtrees(entries))
-	if x.o.Exact && !x.saved.Single {
-		x.clearOthers(d, entries)
+	r.store.Prefetch(ctx, store.Subtrees(entries))
+	if r.options.Exact && !r.saved.Single {
+		r.clearOthers(d, entries)
 	}
-	for _, name := range x.o.Aside[rel] {
-		if err := unlessGone(x.putAside(d, &tree.Entry{Name: name})); err != nil {
-			x.log.Failed(tree.Join(d.path, name), err)
+	for _, name := range r.options.Aside[rel] {
+		if err := unlessGone(r.putAside(d, &tree.Entry{Name: name})); err != nil {
+			r.log.Failed(tree.Join(d.path, name), err)
 		}
 	}
 
-	names := x.fit(entries)
+	names := r.fitNames(entries)
 	logs := make(logs)
 	for i := range entries {
 		logs.add(&entries[i])
@@ -432,37 +432,37 @@ func (x *restorer) children(ctx context.Context, d *outDir, e *tree.Entry, rel s
 		child := &entries[i]
 		childRel := tree.Join(rel, child.Name)
 		isDir := child.Type == tree.Dir
-		if x.rules.Match(childRel, isDir) || (x.o.Skip != nil && x.o.Skip(childRel, isDir)) {
+		if r.rules.Match(childRel, isDir) || (r.options.Skip != nil && r.options.Skip(childRel, isDir)) {
 			continue
 		}
 
 		if names[i] != child.Name {
-			x.log.Renamed(tree.Join(d.path, child.Name), names[i])
+			r.log.Renamed(tree.Join(d.path, child.Name), names[i])
 			child.Name = names[i]
 		}
-		x.owners.apply(child, &x.log, tree.Join(d.path, child.Name))
-		if err := x.entry(ctx, d, child, childRel, logs); err != nil {
+		r.owners.apply(child, &r.log, tree.Join(d.path, child.Name))
+		if err := r.planEntry(ctx, d, child, childRel, logs); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// fit returns the names under which the target stores the entries of a directory.
-func (x *restorer) fit(entries []tree.Entry) []string {
+// fitNames returns the names under which the target stores the entries of a directory.
+func (r *restorer) fitNames(entries []tree.Entry) []string {
 	names := make([]string, len(entries))
 	for i := range entries {
 		names[i] = entries[i].Name
 	}
-	return osfs.Fit(names, x.naming)
+	return osfs.Fit(names, r.naming)
 }
 
 // nameHere returns the name that an entry of a directory gets in the target. The name depends on all entries of the
 // directory, even if only this one is restored.
-func (x *restorer) nameHere(ctx context.Context, dir *tree.Entry, name string) string {
+func (r *restorer) nameHere(ctx context.Context, dir *tree.Entry, name string) string {
 	// Damage elsewhere in the directory must not stop this restore.
-	entries, _ := x.st.Dir(ctx, dir.Subtree)
-	for i, fit := range x.fit(entries) {
+	entries, _ := r.store.Dir(ctx, dir.Subtree)
+	for i, fit := range r.fitNames(entries) {
 		if entries[i].Name == name {
 			return fit
 		}
@@ -470,73 +470,73 @@ func (x *restorer) nameHere(ctx context.Context, dir *tree.Entry, name string) s
 	return name
 }
 
-// entry plans an entry. l contains its logs, if it is a database.
-func (x *restorer) entry(ctx context.Context, d *outDir, e *tree.Entry, rel string, l logs) error {
+// planEntry plans an entry. l contains its logs, if it is a database.
+func (r *restorer) planEntry(ctx context.Context, d *outDir, e *tree.Entry, rel string, l logs) error {
 	if e.Flags&tree.Missing != 0 {
-		x.log.Failed(tree.Join(d.path, e.Name), report.ErrNeverSaved)
+		r.log.Failed(tree.Join(d.path, e.Name), report.ErrNeverSaved)
 		return nil
 	}
 
 	switch e.Type {
 	case tree.Dir:
-		sub := x.makeDir(d, e, rel, x.o.Merge)
+		sub := r.makeDir(d, e, rel, r.options.Merge)
 		if sub == nil {
 			return nil
 		}
-		return x.children(ctx, sub, e, rel)
+		return r.planChildren(ctx, sub, e, rel)
 	case tree.File:
-		isDatabase, err := x.database(d, e, path.Base(rel), l)
+		isDatabase, err := r.planIfDatabase(d, e, path.Base(rel), l)
 		if isDatabase {
 			return err
 		}
-		return x.file(ctx, d, e)
+		return r.planFileOrLink(ctx, d, e)
 	default:
-		x.special(d, e)
+		r.planSpecial(d, e)
 		return nil
 	}
 }
 
-// file plans a file, or a hard link to an earlier file.
-func (x *restorer) file(ctx context.Context, d *outDir, e *tree.Entry) error {
-	x.allFiles.Add(1)
+// planFileOrLink plans a file, or a hard link to an earlier file.
+func (r *restorer) planFileOrLink(ctx context.Context, d *outDir, e *tree.Entry) error {
+	r.allFiles.Add(1)
 	if e.Flags&tree.Linked != 0 {
-		if first := x.linkOf(e); first != nil {
-			x.further(first, d, e)
+		if first := r.linkOf(e); first != nil {
+			r.planLink(first, d, e)
 			return nil
 		}
 
 		// Copy the entry, so that the whole list of entries need not stay in memory.
 		e = new(*e)
 	}
-	return x.planFile(ctx, d, e)
+	return r.planFile(ctx, d, e)
 }
 
 // planFile plans a file with its own content. If it is empty, planFile creates it at once.
-func (x *restorer) planFile(ctx context.Context, d *outDir, e *tree.Entry) error {
-	f := &outFile{x: x, dir: d, e: e}
-	x.allBytes.Add(e.Size)
-	decision, err := x.decide(d, e)
+func (r *restorer) planFile(ctx context.Context, d *outDir, e *tree.Entry) error {
+	f := &outFile{restorer: r, dir: d, entry: e}
+	r.allBytes.Add(e.Size)
+	decision, err := r.decide(d, e)
 	if err != nil {
-		x.log.Failed(tree.Join(d.path, e.Name), err)
+		r.log.Failed(tree.Join(d.path, e.Name), err)
 		return nil
 	}
 
 	if !decision.write {
 		if decision.same {
-			x.noteFirst(f)
+			r.noteFirst(f)
 		}
-		x.kept.Add(1)
-		x.doneFiles.Add(1)
+		r.kept.Add(1)
+		r.doneFiles.Add(1)
 		return nil
 	}
 	f.replaces = decision.existing
-	return x.planContent(ctx, f, decision.isNew)
+	return r.planContent(ctx, f, decision.isNew)
 
 }
 
 // planContent plans the chunks of a file. isNew means that its name is free.
-func (x *restorer) planContent(ctx context.Context, f *outFile, isNew bool) error {
-	spans, err := x.st.Spans(ctx, f.e)
+func (r *restorer) planContent(ctx context.Context, f *outFile, isNew bool) error {
+	spans, err := r.store.Spans(ctx, f.entry)
 	if err != nil {
 		if ctx.Err() != nil {
 			return err
@@ -545,39 +545,39 @@ func (x *restorer) planContent(ctx context.Context, f *outFile, isNew bool) erro
 		return nil
 	}
 
-	x.noteFirst(f)
+	r.noteFirst(f)
 	spans = slices.DeleteFunc(spans, func(s store.Span) bool { return s.Hole })
 	if len(spans) == 0 {
-		f.left.Store(1)
+		f.pending.Store(1)
 		f.write(0, nil)
 		return nil
 	}
 
 	if isNew {
-		x.record.plan(f.dir.below(f.e.Name), creation(f.e))
+		r.undo.plan(f.dir.relPathOf(f.entry.Name), creation(f.entry))
 		f.recorded = true
 	}
-	return x.want(ctx, f, spans)
+	return r.addToBatch(ctx, f, spans)
 }
 
-// want adds the chunks of a file to the batch. If the batch is full, want fetches its chunks.
-func (x *restorer) want(ctx context.Context, f *outFile, spans []store.Span) error {
-	f.left.Store(int32(len(spans)))
-	x.batch = append(x.batch, f)
+// addToBatch adds the chunks of a file to the batch. If the batch is full, it fetches its chunks.
+func (r *restorer) addToBatch(ctx context.Context, f *outFile, spans []store.Span) error {
+	f.pending.Store(int32(len(spans)))
+	r.batch = append(r.batch, f)
 
 	for _, s := range spans {
-		loc, _ := x.st.Lookup(s.ID)
-		p := x.wants[loc.Name]
+		loc, _ := r.store.Lookup(s.ID)
+		p := r.wants[loc.Name]
 		if p == nil {
 			p = &packWants{number: loc.Pack}
-			x.wants[loc.Name] = p
+			r.wants[loc.Name] = p
 		}
 		chunk := store.Want{ID: s.ID, Segment: uint32(loc.Segment), Off: loc.Off, Len: loc.Len}
-		p.list = append(p.list, want{Want: chunk, f: f, off: s.Off})
+		p.list = append(p.list, want{Want: chunk, file: f, off: s.Off})
 
-		x.waiting++
-		if x.waiting >= x.st.Batch() {
-			if err := x.finishBatch(ctx); err != nil {
+		r.waiting++
+		if r.waiting >= r.store.Batch() {
+			if err := r.finishBatch(ctx); err != nil {
 				return err
 			}
 		}
@@ -601,12 +601,12 @@ func (p *packWants) split(n int) (parts [][]want) {
 }
 
 // fetch reads the packs that are needed, several at a time. If they are few, it reads parts of them at the same time.
-func (x *restorer) fetch(ctx context.Context) error {
-	x.record.write()
+func (r *restorer) fetch(ctx context.Context) error {
+	r.undo.write()
 
-	byNumber := func(a, b pack.Name) int { return cmp.Compare(x.wants[a].number, x.wants[b].number) }
-	packs := slices.SortedFunc(maps.Keys(x.wants), byNumber)
-	workers := max(3, x.st.Workers())
+	byNumber := func(a, b pack.Name) int { return cmp.Compare(r.wants[a].number, r.wants[b].number) }
+	packs := slices.SortedFunc(maps.Keys(r.wants), byNumber)
+	workers := max(3, r.store.Workers())
 
 	// A reader keeps the buffers of its largest segment, so only small reads can have many readers.
 	large := newReaders(workers)
@@ -614,24 +614,24 @@ func (x *restorer) fetch(ctx context.Context) error {
 
 	g, gctx := errgroup.WithContext(ctx)
 	for _, n := range packs {
-		info, err := x.st.Pack(n)
+		info, err := r.store.Pack(n)
 		if err != nil {
 			return errors.Join(err, g.Wait())
 		}
 
 		partsPerPack := (workers + len(packs) - 1) / len(packs)
-		for _, part := range x.wants[n].split(partsPerPack) {
+		for _, part := range r.wants[n].split(partsPerPack) {
 			readers := large
 			if isSmall(info, part) {
 				readers = small
 			}
-			r := <-readers
+			reader := <-readers
 			if gctx.Err() != nil {
 				return cmp.Or(g.Wait(), context.Cause(ctx))
 			}
 			g.Go(func() error {
-				defer func() { readers <- r }()
-				return x.fetchPack(gctx, r, info, part)
+				defer func() { readers <- reader }()
+				return r.fetchPack(gctx, reader, info, part)
 			})
 		}
 	}
@@ -657,48 +657,48 @@ func isSmall(info table.Info, part []want) bool {
 }
 
 // fetchPack writes the chunks that are wanted from a pack. If a chunk is lost, it reports the file and continues.
-func (x *restorer) fetchPack(ctx context.Context, r *store.SegmentReader, info table.Info, part []want) error {
+func (r *restorer) fetchPack(ctx context.Context, reader *store.SegmentReader, info table.Info, part []want) error {
 	wants := make([]store.Want, len(part))
 	for i := range part {
 		wants[i] = part[i].Want
 	}
 
-	return r.ReadPack(ctx, x.st, info, wants, func(i int, data []byte, err error) error {
-		x.received.Add(int64(len(data)))
+	return reader.ReadPack(ctx, r.store, info, wants, func(i int, data []byte, err error) error {
+		r.received.Add(int64(len(data)))
 		if err == nil {
-			part[i].f.write(part[i].off, data)
+			part[i].file.write(part[i].off, data)
 		} else if ctx.Err() == nil {
-			part[i].f.giveUp(err)
+			part[i].file.giveUp(err)
 		}
 		return nil
 	})
 }
 
 // finishDirs sets the attributes of directories, the deepest first.
-func (x *restorer) finishDirs() {
-	for _, d := range slices.Backward(x.all) {
-		if d.e == nil {
-			x.relock(d)
+func (r *restorer) finishDirs() {
+	for _, d := range slices.Backward(r.dirs) {
+		if d.entry == nil {
+			r.restoreMode(d)
 			continue
 		}
-		x.describe(d)
+		r.applyDirAttributes(d)
 	}
 
-	if x.made && x.top.e == nil {
-		_ = x.top.Chmod(0o700)
+	if r.topIsNew && r.top.entry == nil {
+		_ = r.top.Chmod(0o700)
 	}
 }
 
-func (x *restorer) progress() report.Progress {
+func (r *restorer) progress() report.Progress {
 	return report.Progress{
 		Phase:    "restore",
-		Started:  x.started,
-		Files:    x.doneFiles.Load(),
-		Bytes:    x.doneBytes.Load(),
-		AllFiles: x.allFiles.Load(),
-		AllBytes: x.allBytes.Load(),
-		Counted:  x.planned.Load(),
-		Uploaded: x.received.Load(),
-		Failed:   x.log.Failures(),
+		Started:  r.started,
+		Files:    r.doneFiles.Load(),
+		Bytes:    r.doneBytes.Load(),
+		AllFiles: r.allFiles.Load(),
+		AllBytes: r.allBytes.Load(),
+		Counted:  r.planned.Load(),
+		Uploaded: r.received.Load(),
+		Failed:   r.log.Failures(),
 	}
 }

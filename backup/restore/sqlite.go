@@ -45,12 +45,12 @@ func (l logs) add(e *tree.Entry) {
 }
 
 // withLogs returns a file in dir, and its logs. If the file is a log itself, withLogs returns its database instead.
-func (x *restorer) withLogs(dir *tree.Entry, e tree.Entry) (tree.Entry, logs, error) {
+func (r *restorer) withLogs(dir *tree.Entry, e tree.Entry) (tree.Entry, logs, error) {
 	if name, isLog := osfs.DatabaseOf(e.Name); isLog {
-		owner, err := x.st.Child(x.ctx, dir.Subtree, name)
+		owner, err := r.store.Child(r.ctx, dir.Subtree, name)
 		if err == nil && owner.Type == tree.File {
-			db, l, err := x.withLogs(dir, owner)
-			if err != nil || x.savedDatabase(&db, db.Name, l) {
+			db, l, err := r.withLogs(dir, owner)
+			if err != nil || r.savedDatabase(&db, db.Name, l) {
 				return db, l, err
 			}
 		}
@@ -58,7 +58,7 @@ func (x *restorer) withLogs(dir *tree.Entry, e tree.Entry) (tree.Entry, logs, er
 
 	l := make(logs)
 	for _, suffix := range osfs.Logs {
-		log, err := x.st.Child(x.ctx, dir.Subtree, e.Name+suffix)
+		log, err := r.store.Child(r.ctx, dir.Subtree, e.Name+suffix)
 		if errors.Is(err, report.ErrNotExist) {
 			continue
 		}
@@ -72,7 +72,7 @@ func (x *restorer) withLogs(dir *tree.Entry, e tree.Entry) (tree.Entry, logs, er
 
 // savedDatabase reports whether e is a database with logs. name is its name in the snapshot. A file that cannot be read
 // counts as a database, so that it is not replaced in part.
-func (x *restorer) savedDatabase(e *tree.Entry, name string, l logs) bool {
+func (r *restorer) savedDatabase(e *tree.Entry, name string, l logs) bool {
 	if !slices.ContainsFunc(osfs.Logs, func(suffix string) bool { return l[name+suffix].Type != 0 }) {
 		return false
 	}
@@ -82,11 +82,11 @@ func (x *restorer) savedDatabase(e *tree.Entry, name string, l logs) bool {
 		if file == name {
 			f = *e
 		}
-		ids, err := x.st.FileIDs(x.ctx, &f)
+		ids, err := r.store.FileIDs(r.ctx, &f)
 		if err != nil || len(ids) == 0 {
 			return nil, err
 		}
-		return x.st.Chunk(x.ctx, ids[0], false)
+		return r.store.Chunk(r.ctx, ids[0], false)
 	})
 	return is || err != nil
 }
@@ -110,96 +110,96 @@ func (d *outDir) hasDatabase(name string) bool {
 	return is
 }
 
-// database plans a file with its logs, if it is a database. It also returns true for these logs. name is the name
+// planIfDatabase plans a file with its logs, if it is a database. It also returns true for these logs. name is the name
 // of the file in the snapshot.
-func (x *restorer) database(d *outDir, e *tree.Entry, name string, l logs) (is bool, err error) {
+func (r *restorer) planIfDatabase(d *outDir, e *tree.Entry, name string, l logs) (is bool, err error) {
 	db, isLog := osfs.DatabaseOf(e.Name)
-	if x.databases[tree.Join(d.path, e.Name)] || (isLog && x.databases[tree.Join(d.path, db)]) {
+	if r.databases[tree.Join(d.path, e.Name)] || (isLog && r.databases[tree.Join(d.path, db)]) {
 		return true, nil
 	}
 
 	wholePages := e.Size%512 == 0
 	replacesDatabase := wholePages && d.hasDatabase(e.Name)
-	if !replacesDatabase && !x.savedDatabase(e, name, l) {
+	if !replacesDatabase && !r.savedDatabase(e, name, l) {
 		return false, nil
 	}
 
-	x.databases[tree.Join(d.path, e.Name)] = true
-	return true, x.planDatabase(d, e, name, l)
+	r.databases[tree.Join(d.path, e.Name)] = true
+	return true, r.planDatabase(d, e, name, l)
 }
 
 // planDatabase plans all files of a database, unless all of them exist with the right content.
-func (x *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) error {
+func (r *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) error {
 	db := &database{dir: d, name: e.Name}
 	same := true
 	for _, suffix := range osfs.Logs {
 		if log, ok := l[name+suffix]; ok {
 			log.Name = e.Name + suffix
-			x.owners.apply(&log, &x.log, tree.Join(d.path, log.Name))
-			db.files = append(db.files, &outFile{x: x, dir: d, e: &log, waits: true})
+			r.owners.apply(&log, &r.log, tree.Join(d.path, log.Name))
+			db.files = append(db.files, &outFile{restorer: r, dir: d, entry: &log, inDatabase: true})
 		} else if suffix != osfs.Shm && d.regular(e.Name+suffix).Size > 0 {
 			same = false
 		}
 	}
 
-	file := &outFile{x: x, dir: d, e: e, waits: true}
+	file := &outFile{restorer: r, dir: d, entry: e, inDatabase: true}
 	db.files = append(db.files, file)
-	x.allFiles.Add(1)
-	x.noteFirst(file)
+	r.allFiles.Add(1)
+	r.noteFirst(file)
 
 	for _, f := range db.files {
-		x.allBytes.Add(f.e.Size)
+		r.allBytes.Add(f.entry.Size)
 
 		// An empty log is as good as none.
-		if same && (f.e.Size > 0 || f == file || d.regular(f.e.Name).Size > 0) {
-			decision, err := x.decide(d, f.e)
+		if same && (f.entry.Size > 0 || f == file || d.regular(f.entry.Name).Size > 0) {
+			decision, err := r.decide(d, f.entry)
 			same = err == nil && !decision.write
 		}
 	}
 
 	if same {
-		x.kept.Add(1)
-		x.doneFiles.Add(1)
+		r.kept.Add(1)
+		r.doneFiles.Add(1)
 		return nil
 	}
 
 	// The files must not count as complete before they are planned.
 	for _, f := range db.files {
-		f.left.Store(1)
+		f.pending.Store(1)
 	}
 	db.replaces = db.existing()
-	x.waitingDatabases = append(x.waitingDatabases, db)
+	r.waitingDatabases = append(r.waitingDatabases, db)
 	for _, f := range db.files {
-		if err := x.planContent(x.ctx, f, false); err != nil {
+		if err := r.planContent(r.ctx, f, false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// placeDatabases gives the databases their names if all their files are complete. With last, it gives up the others.
-func (x *restorer) placeDatabases(last bool) {
-	x.waitingDatabases = slices.DeleteFunc(x.waitingDatabases, func(db *database) bool {
+// installDatabases gives the databases their names if all their files are complete. With last, it gives up the others.
+func (r *restorer) installDatabases(last bool) {
+	r.waitingDatabases = slices.DeleteFunc(r.waitingDatabases, func(db *database) bool {
 		if !last && slices.ContainsFunc(db.files, (*outFile).inProgress) {
 			return false
 		}
-		x.finishDatabase(db)
+		r.finishDatabase(db)
 		return true
 	})
 }
 
 // finishDatabase gives the files of a database their names. If one of them is incomplete, it removes all of them.
-func (x *restorer) finishDatabase(db *database) {
-	incomplete := func(f *outFile) bool { return f.left.Load() > 0 || f.failed.Load() }
+func (r *restorer) finishDatabase(db *database) {
+	incomplete := func(f *outFile) bool { return f.pending.Load() > 0 || f.failed.Load() }
 	if slices.ContainsFunc(db.files, incomplete) {
 		db.giveUp(errors.New("a file of this database could not be restored"))
 		return
 	}
-	if err := x.placeDatabase(db); err != nil {
+	if err := r.installDatabase(db); err != nil {
 		db.giveUp(err)
 		return
 	}
-	x.doneFiles.Add(1)
+	r.doneFiles.Add(1)
 }
 
 // giveUp reports a database that cannot be restored, and removes its temporary files.
@@ -208,23 +208,23 @@ func (db *database) giveUp(err error) {
 
 	// If this fails, the next restore tries again.
 	for _, f := range db.files {
-		_ = db.dir.Remove(tempName(f.e.Name))
+		_ = db.dir.Remove(tempName(f.entry.Name))
 	}
 }
 
-// placeDatabase moves the old database away first, and the new one into place last. So a restore or an Undo that is
+// installDatabase moves the old database away first, and the new one into place last. So a restore or an Undo that is
 // killed leaves no database instead of a wrong one.
-func (x *restorer) placeDatabase(db *database) error {
+func (r *restorer) installDatabase(db *database) error {
 	d := db.dir
-	discard := x.o.Discard && maps.Equal(db.existing(), db.replaces)
+	discard := r.options.Discard && maps.Equal(db.existing(), db.replaces)
 	existed := d.regular(db.name).Type != 0
 
 	files := make(map[string]step)
 	for _, suffix := range append([]string{""}, osfs.Logs...) {
 		var s step
-		i := slices.IndexFunc(db.files, func(f *outFile) bool { return f.e.Name == db.name+suffix })
+		i := slices.IndexFunc(db.files, func(f *outFile) bool { return f.entry.Name == db.name+suffix })
 		if i >= 0 {
-			s = creation(db.files[i].e)
+			s = creation(db.files[i].entry)
 		}
 		if !discard {
 			s.Old = d.regular(db.name + suffix).Inode
@@ -232,20 +232,20 @@ func (x *restorer) placeDatabase(db *database) error {
 		files[suffix] = s
 	}
 
-	x.record.add(d.below(db.name), step{Database: files})
+	r.undo.add(d.relPathOf(db.name), step{Database: files})
 
 	for _, suffix := range slices.Sorted(maps.Keys(files)) {
-		err := x.remove(d, db.name+suffix, suffix != "", discard)
+		err := r.remove(d, db.name+suffix, suffix != "", discard)
 		if unlessGone(err) != nil {
 			return err
 		}
 	}
 
 	for _, f := range db.files {
-		made := creation(f.e)
+		made := creation(f.entry)
 		made.Discarded = discard && existed
-		x.record.add(d.below(f.e.Name), made)
-		if err := x.place(d, f.e, fileVersion{}, true); err != nil {
+		r.undo.add(d.relPathOf(f.entry.Name), made)
+		if err := r.install(d, f.entry, fileVersion{}, true); err != nil {
 			return err
 		}
 	}
@@ -253,7 +253,7 @@ func (x *restorer) placeDatabase(db *database) error {
 }
 
 // remove moves a file of a database to Replaced, or discards it. Reports do not list logs.
-func (x *restorer) remove(d *outDir, name string, isLog, discard bool) error {
+func (r *restorer) remove(d *outDir, name string, isLog, discard bool) error {
 	old := d.regular(name)
 	switch {
 	case old.Type == 0:
@@ -261,10 +261,10 @@ func (x *restorer) remove(d *outDir, name string, isLog, discard bool) error {
 	case discard:
 		return d.Remove(name)
 	case !isLog:
-		return x.putAside(d, &old)
+		return r.putAside(d, &old)
 	}
 
-	kept, err := x.prepare(d, &old, step{Log: true})
+	kept, err := r.prepareMove(d, &old, step{Log: true})
 	if err != nil {
 		return err
 	}
@@ -287,7 +287,7 @@ func wholeDatabases(steps []step, log *report.Log) []step {
 			switch {
 			case isBack:
 				skip[path] = true
-			case !gone && !onlyLocks && !file.left(&now):
+			case !gone && !onlyLocks && !file.matches(&now):
 				changed = cmp.Or(err, errChangedSince)
 			}
 		}

@@ -19,17 +19,17 @@ import (
 	"coffer/backup/tree"
 )
 
-// record writes the file for Undo. The first line contains the command, and each further line a step. Each step is
+// undoRecord writes the file for Undo. The first line contains the command, and each further line a step. Each step is
 // written before it happens, so a killed restore can be undone, too. A nil record writes nothing.
 //
 // If a command is interrupted and runs again, its record continues. Otherwise, the first step of the next command
 // replaces the record.
-type record struct {
-	o *Options
+type undoRecord struct {
+	options *Options
 
 	mu      sync.Mutex
 	planned []byte         // lines to be written
-	f       io.WriteCloser // nil: there is no step yet
+	file    io.WriteCloser // nil: there is no step yet
 	err     error
 }
 
@@ -60,19 +60,19 @@ type step struct {
 // fullPath returns the path of the file that the step changes.
 func (s *step) fullPath() string { return tree.Join(string(s.To), string(s.Path)) }
 
-func newRecord(o *Options) *record {
+func newUndoRecord(o *Options) *undoRecord {
 	if o.Record == "" {
 		return nil
 	}
-	return &record{o: o}
+	return &undoRecord{options: o}
 }
 
 // begin opens the file, and continues or replaces it. The caller holds r.mu.
-func (r *record) begin() error {
-	if f, err := osfs.AppendFile(r.o.Record); err == nil {
-		if continues(f, r.o.Command) {
+func (r *undoRecord) begin() error {
+	if f, err := osfs.AppendFile(r.options.Record); err == nil {
+		if continues(f, r.options.Command) {
 			// The last line may be incomplete.
-			r.f = f
+			r.file = f
 			_, err = f.Write([]byte("\n"))
 			return err
 		}
@@ -82,13 +82,13 @@ func (r *record) begin() error {
 	}
 
 	// The old file is not reused, because another restore may write to it, or another user may own it.
-	_ = osfs.RemoveFile(r.o.Record)
-	f, err := osfs.AppendFile(r.o.Record)
+	_ = osfs.RemoveFile(r.options.Record)
+	f, err := osfs.AppendFile(r.options.Record)
 	if err != nil {
 		return err
 	}
-	r.f = f
-	return json.NewEncoder(f).Encode(recordHeader{r.o.Command})
+	r.file = f
+	return json.NewEncoder(f).Encode(recordHeader{r.options.Command})
 }
 
 // continues reports whether f is the record of this command, and the command has not ended.
@@ -111,12 +111,12 @@ func continues(f io.ReadSeeker, command string) bool {
 }
 
 // plan adds a step. The caller must call write before the step happens.
-func (r *record) plan(path string, s step) {
+func (r *undoRecord) plan(path string, s step) {
 	if r == nil {
 		return
 	}
 
-	s.To = []byte(r.o.To)
+	s.To = []byte(r.options.To)
 	s.Path = []byte(path)
 	line, err := json.Marshal(s)
 
@@ -128,24 +128,24 @@ func (r *record) plan(path string, s step) {
 }
 
 // write writes the planned steps in one call, because other restores of the same command may append to the file, too.
-func (r *record) write() {
+func (r *undoRecord) write() {
 	if r == nil {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if r.f == nil && r.err == nil && len(r.planned) > 0 {
+	if r.file == nil && r.err == nil && len(r.planned) > 0 {
 		r.err = r.begin()
 	}
 	if r.err == nil && len(r.planned) > 0 {
-		_, r.err = r.f.Write(r.planned)
+		_, r.err = r.file.Write(r.planned)
 	}
 	r.planned = r.planned[:0]
 }
 
 // add writes a step at once.
-func (r *record) add(path string, s step) {
+func (r *undoRecord) add(path string, s step) {
 	r.plan(path, s)
 	r.write()
 }
@@ -154,37 +154,37 @@ func (r *record) add(path string, s step) {
 func creation(e *tree.Entry) step { return step{Type: e.Type, Size: e.Size, Time: e.Mtime} }
 
 // changed records the attributes that an existing file or directory had.
-func (r *record) changed(path string, old, now *tree.Entry) {
+func (r *undoRecord) changed(path string, old, now *tree.Entry) {
 	was := *old
 	was.Name = "was"
 	r.add(path, step{Was: tree.One(&was), Type: now.Type, Size: now.Size, Time: now.Mtime})
 }
 
 // close ends the record. done means that the restore was not interrupted.
-func (r *record) close(done bool) error {
+func (r *undoRecord) close(done bool) error {
 	if r == nil {
 		return nil
 	}
 
 	// Even if nothing has changed, earlier restores of the command may have written steps.
-	if r.f == nil && r.err == nil {
-		if f, err := osfs.AppendFile(r.o.Record); err == nil {
-			r.f = f
-			done = done && continues(f, r.o.Command)
+	if r.file == nil && r.err == nil {
+		if f, err := osfs.AppendFile(r.options.Record); err == nil {
+			r.file = f
+			done = done && continues(f, r.options.Command)
 		}
 	}
 
 	err := r.err
-	if r.f != nil {
-		if err == nil && done && !r.o.More {
-			_, err = r.f.Write([]byte(recordEnd))
+	if r.file != nil {
+		if err == nil && done && !r.options.More {
+			_, err = r.file.Write([]byte(recordEnd))
 		}
-		err = errors.Join(err, r.f.Close())
+		err = errors.Join(err, r.file.Close())
 	}
 
 	// An incomplete record would undo only a part.
 	if err != nil {
-		_ = osfs.RemoveFile(r.o.Record)
+		_ = osfs.RemoveFile(r.options.Record)
 	}
 	return err
 }
@@ -347,10 +347,10 @@ func (u *undoer) undoCreation(d *undoDir, p string, s *step, now *tree.Entry) er
 	switch {
 	case s.Discarded && !u.back[p]:
 		return errors.New("it stays, because the restore did not keep the earlier file")
-	case !s.left(now) && u.back[p]:
+	case !s.matches(now) && u.back[p]:
 		// The name was free when the restore planned the file, but not later.
 		return nil
-	case !s.left(now):
+	case !s.matches(now):
 		return errChangedSince
 	case s.Type == tree.Dir:
 		// This fails if it contains new files.
@@ -370,7 +370,7 @@ func (s *step) remove(d *osfs.Dir, name string) error {
 	if err := move((*osfs.Dir).MoveAway, d, name, d, aside); err != nil {
 		return unlessGone(err)
 	}
-	if s.leftAt(d, aside) {
+	if s.matchesAt(d, aside) {
 		return d.Remove(aside)
 	}
 	if err := move((*osfs.Dir).Move, d, aside, d, name); err != nil {
@@ -387,8 +387,8 @@ func unlessGone(err error) error {
 	return err
 }
 
-// left reports whether a file is as the restore left it.
-func (s *step) left(now *tree.Entry) bool {
+// matches reports whether a file is as the restore left it.
+func (s *step) matches(now *tree.Entry) bool {
 	same := s.Type == now.Type && s.Size == now.Size
 	if s.Type == tree.File || s.Type == tree.Symlink {
 		same = same && sameTime(s.Time, now.Mtime)
@@ -396,11 +396,11 @@ func (s *step) left(now *tree.Entry) bool {
 	return same && s.Type != 0
 }
 
-// leftAt reports whether the file with a name in d is as the restore left it.
-func (s *step) leftAt(d *osfs.Dir, name string) bool {
+// matchesAt reports whether the file with a name in d is as the restore left it.
+func (s *step) matchesAt(d *osfs.Dir, name string) bool {
 	beforeMove()
 	var e tree.Entry
-	return d.Stat(name, &e) == nil && s.left(&e)
+	return d.Stat(name, &e) == nil && s.matches(&e)
 }
 
 // moveBack moves a file from Replaced back to p. d, now and statErr are the results of [undoer.stat] for p.
@@ -419,8 +419,8 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statEr
 	}
 
 	// After a restore or an Undo was killed, Replaced may contain the restored file, or a second name of the file at p.
-	isLeftover := (s.left(&old) && old.Inode == s.New) || (!gone && sameFile(now, &old))
-	isRestored := !gone && s.left(now) && now.Inode != s.Old
+	isLeftover := (s.matches(&old) && old.Inode == s.New) || (!gone && sameFile(now, &old))
+	isRestored := !gone && s.matches(now) && now.Inode != s.Old
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && isRestored:
 		return fmt.Errorf("it stays, because the file from before the restore is no longer in %s", Replaced)
@@ -434,7 +434,7 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statEr
 
 	case gone:
 		err = move((*osfs.Dir).Move, from.Dir, name, d.Dir, name)
-	case s.left(now):
+	case s.matches(now):
 		err = s.exchange(from.Dir, d.Dir, name)
 	default:
 		err = errChangedSince
@@ -462,7 +462,7 @@ func (s *step) exchange(kept, d *osfs.Dir, name string) error {
 		}
 		return move((*osfs.Dir).Move, kept, name, d, name)
 	}
-	if s.leftAt(kept, name) {
+	if s.matchesAt(kept, name) {
 		return kept.Remove(name)
 	}
 
@@ -506,7 +506,7 @@ func reset(d *osfs.Dir, name string, s *step, now *tree.Entry) error {
 		return err
 	}
 	before := step{Type: was[0].Type, Size: was[0].Size, Time: was[0].Mtime}
-	if !s.left(now) && !before.left(now) {
+	if !s.matches(now) && !before.matches(now) {
 		return errChangedSince
 	}
 	return d.Apply(name, &was[0])

@@ -224,7 +224,7 @@ func TestUndoEmptyReplaced(t *testing.T) {
 	f := newFixture(t)
 	f.write(map[string]string{"dir/file": "mine"})
 	before := state(t, f.dir)
-	x := &restorer{saved: &Snapshot{}, o: &Options{To: f.dir, Record: f.record}, started: time.Now()}
+	x := &restorer{saved: &Snapshot{}, options: &Options{To: f.dir, Record: f.record}, started: time.Now()}
 	must(t, x.open())
 	dir := x.makeDir(x.top, &tree.Entry{Name: "dir", Type: tree.Dir}, "dir", false)
 	_, err := dir.replaced.open(x, dir)

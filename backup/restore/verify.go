@@ -11,8 +11,8 @@ import (
 )
 
 // verify returns an error unless the file in d has the content of e.
-func (x *restorer) verify(d *outDir, e *tree.Entry) error {
-	spans, err := x.st.Spans(x.ctx, e)
+func (r *restorer) verify(d *outDir, e *tree.Entry) error {
+	spans, err := r.store.Spans(r.ctx, e)
 	if err != nil {
 		return err
 	}
@@ -23,20 +23,20 @@ func (x *restorer) verify(d *outDir, e *tree.Entry) error {
 	}
 	defer f.Close()
 
-	if x.buf == nil {
-		x.buf = make([]byte, x.st.Cutter().Params().Max)
+	if r.buf == nil {
+		r.buf = make([]byte, r.store.Cutter().Params().Max)
 	}
 
 	for _, s := range spans {
-		if err := x.verifySpan(f, s); err != nil {
+		if err := r.verifySpan(f, s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// verifySpan returns an error unless f contains a chunk or a hole. A chunk fits into x.buf, but a hole may not.
-func (x *restorer) verifySpan(f *osfs.File, s store.Span) error {
+// verifySpan returns an error unless f contains a chunk or a hole. A chunk fits into r.buf, but a hole may not.
+func (r *restorer) verifySpan(f *osfs.File, s store.Span) error {
 	end := s.Off + s.Len
 	for at := s.Off; at < end; {
 		if s.Hole {
@@ -47,12 +47,12 @@ func (x *restorer) verifySpan(f *osfs.File, s store.Span) error {
 			}
 		}
 
-		b := x.buf[:min(int64(len(x.buf)), end-at)]
+		b := r.buf[:min(int64(len(r.buf)), end-at)]
 		n, err := f.ReadAt(b, at)
 		if err != nil && !errors.Is(err, io.EOF) {
 			return err
 		}
-		if n < len(b) || !x.matches(s, b) {
+		if n < len(b) || !r.matches(s, b) {
 			return fmt.Errorf("bytes %d to %d are not what was backed up", s.Off, end)
 		}
 		at += int64(n)
@@ -61,9 +61,9 @@ func (x *restorer) verifySpan(f *osfs.File, s store.Span) error {
 }
 
 // matches reports whether data is the chunk s, or a part of the hole s.
-func (x *restorer) matches(s store.Span, data []byte) bool {
+func (r *restorer) matches(s store.Span, data []byte) bool {
 	if s.Hole {
 		return isZero(data)
 	}
-	return x.st.Sum(data) == s.ID
+	return r.store.Sum(data) == s.ID
 }

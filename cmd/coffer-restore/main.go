@@ -201,7 +201,7 @@ func (r *restorer) restoreFolder(ctx context.Context, s saved, to string) (faile
 
 	result, err := s.repo.Restore(ctx, s.Snapshot, restore.Options{
 		To:       s.below(to),
-		Skip:     s.part.Yields,
+		Skip:     s.part.Skips,
 		Progress: r.progress(),
 	})
 	r.eraseProgress()

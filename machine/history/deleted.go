@@ -134,7 +134,7 @@ func (h *History) countDeleted(ctx context.Context, old Version, p Part) (files 
 	for _, g := range gone {
 		missing := g.Kind == loss.Deleted || g.Kind == loss.Absent
 		skipped := leftOut != nil && leftOut(p.Backup.Source, filepath.Join(top, g.Path), g.Size())
-		if missing && g.Counted && !skipped && !p.Yields(g.Path, true) {
+		if missing && g.Counted && !skipped && !p.Skips(g.Path, true) {
 			files++
 		}
 	}

@@ -139,7 +139,7 @@ type Options struct {
 
 // Plan decides which files one backup reads again. It is safe for concurrent use.
 type Plan struct {
-	o        Options
+	options  Options
 	last     State
 	suspects map[string]bool // files with a known difference that this repository may lack
 
@@ -150,7 +150,7 @@ type Plan struct {
 
 // NewPlan returns the plan for a backup. The plan is usable after an error, too.
 func NewPlan(o Options) (*Plan, error) {
-	p := &Plan{o: o, suspects: make(map[string]bool), volumes: make(map[string]*Volume)}
+	p := &Plan{options: o, suspects: make(map[string]bool), volumes: make(map[string]*Volume)}
 	if o.Dir == "" {
 		return p, nil
 	}
@@ -193,9 +193,9 @@ func (p *Plan) Volume(top string, weak bool) *Volume {
 	v.round.Weak = weak
 	v.from = v.round.Position
 	if p.last.rests() {
-		v.round.postpone(p.o.Now)
+		v.round.postpone(p.options.Now)
 	} else {
-		v.share = v.round.advance(p.o.Now)
+		v.share = v.round.advance(p.options.Now)
 	}
 
 	p.mu.Lock()
@@ -217,7 +217,7 @@ func (v *Volume) Due(path, id string) bool {
 		return false
 	}
 	suspect := len(v.plan.suspects) > 0 && v.plan.suspects[asText(path)]
-	if suspect || v.plan.o.All {
+	if suspect || v.plan.options.All {
 		return true
 	}
 
@@ -250,7 +250,7 @@ func (p *Plan) Differs(path string) {
 
 // Save records the result of the backup, which has ended at the time now. Only a finished backup moves the rounds on.
 func (p *Plan) Save(finished bool, now time.Time) error {
-	if p.o.Dir == "" {
+	if p.options.Dir == "" {
 		return nil
 	}
 
@@ -258,12 +258,12 @@ func (p *Plan) Save(finished bool, now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("encoding the state of rereading: %w", err)
 	}
-	if err := os.MkdirAll(p.o.Dir, 0o700); err != nil {
+	if err := os.MkdirAll(p.options.Dir, 0o700); err != nil {
 		return err
 	}
 
 	// The file is not synced, because each scan writes it, and its loss only restarts the rounds.
-	path := filepath.Join(p.o.Dir, p.o.Repository)
+	path := filepath.Join(p.options.Dir, p.options.Repository)
 	if err := os.WriteFile(path+unfinished, data, 0o600); err != nil {
 		return err
 	}
@@ -298,13 +298,13 @@ func (p *Plan) next(finished bool, now time.Time) State {
 		return state
 	}
 
-	state.Scanned = p.o.Now
+	state.Scanned = p.options.Now
 	for top, v := range p.volumes {
 		v.round.Bytes = v.bytes
 		if v.bytes > 0 {
 			// A step of no time computes the length for the new size.
 			resized := v.round
-			resized.advance(p.o.Now)
+			resized.advance(p.options.Now)
 			v.round.Length = max(v.round.Length, resized.Length)
 			state.Rounds[top] = v.round
 		}

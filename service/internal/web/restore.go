@@ -226,7 +226,7 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 	for _, p := range a.parts {
 		defer p.In.Target.Hold()()
 		err := p.Repo().Walk(ctx, p.Backup, p.Inside, func(name string, e snapshot.Entry) error {
-			if p.Yields(name, e.Dir()) {
+			if p.Skips(name, e.Dir()) {
 				return nil
 			}
 			return p.zip(ctx, z, name, e)
