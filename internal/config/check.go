@@ -17,8 +17,11 @@ type form struct {
 }
 
 var (
-	nameForm = form{regexp.MustCompile(`^[\pL\pN][\pL\pN ._-]*$`), 1, 64, `letters, digits, spaces, "-", "_" and "."`} // these names are also used in file names
-	keyForm  = form{regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`), 3, 128, `letters, digits, "-", "_" and "."`}   // of access keys
+	// nameForm is for names that are also used in file names.
+	nameForm = form{regexp.MustCompile(`^[\pL\pN][\pL\pN ._-]*$`), 1, 64, `letters, digits, spaces, "-", "_" and "."`}
+
+	// keyForm is for access keys.
+	keyForm = form{regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]*$`), 3, 128, `letters, digits, "-", "_" and "."`}
 )
 
 // bucketPattern matches the name of an S3 bucket, or its beginning and "*".
@@ -41,10 +44,11 @@ func (d *document) oneOf(field, v string, allowed ...string) {
 
 // unique checks that a name has the right form and is not used twice.
 func (d *document) unique(field, name string, form form, seen map[string]bool) {
+	length := utf8.RuneCountInString(name)
 	switch {
 	case name == "":
 		d.fail(field, "missing")
-	case !form.MatchString(name) || utf8.RuneCountInString(name) < form.min || utf8.RuneCountInString(name) > form.max:
+	case !form.MatchString(name) || length < form.min || length > form.max:
 		d.fail(field, "%q: want %d to %d %s", name, form.min, form.max, form.letters)
 	case seen[name]:
 		d.fail(field, "%q appears twice", name)
@@ -57,6 +61,7 @@ func (d *document) address(field, v string) {
 	if v == "" {
 		return
 	}
+
 	host, port, err := net.SplitHostPort(v)
 	if err != nil || host == "" {
 		d.fail(field, "%q is not host:port", v)
@@ -70,6 +75,5 @@ func (d *document) address(field, v string) {
 // isLoopback reports whether only this machine can reach host:port. For names other than localhost, it returns false.
 func isLoopback(v string) bool {
 	host, _, err := net.SplitHostPort(v)
-	ip := net.ParseIP(host)
-	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
+	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }

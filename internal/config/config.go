@@ -53,10 +53,14 @@ type document struct {
 	err  error  // the first mistake
 }
 
+// read reads a settings file. After an error, the document is empty.
 func read(file string) (*document, error) {
 	text, err := os.ReadFile(file)
-	dir, absErr := filepath.Abs(filepath.Dir(file))
-	if err = errors.Join(err, absErr); err != nil {
+	if err != nil {
+		return new(document), fmt.Errorf("reading configuration: %w", err)
+	}
+	dir, err := filepath.Abs(filepath.Dir(file))
+	if err != nil {
 		return new(document), fmt.Errorf("reading configuration: %w", err)
 	}
 	return &document{file: file, text: strings.TrimPrefix(string(text), byteOrderMark), dir: dir}, nil
@@ -95,14 +99,18 @@ func LoadNotify(file string) *User {
 		Host   string `toml:"host"`
 		Notify Notify `toml:"notify"`
 	}
-	d, _ := read(file) // if the file cannot be read, use the defaults
+
+	// If the file cannot be read, use the defaults.
+	d, _ := read(file)
 	begin := 0
 	for _, next := range append(header.FindAllStringIndex(d.text, -1), []int{len(d.text)}) {
 		_ = toml.Unmarshal([]byte(d.text[begin:next[0]]), &told)
 		begin = next[0]
 	}
+
+	// Ignore mistakes here. Sending the message will report them.
 	u := &User{Host: told.Host, Notify: told.Notify}
-	u.complete(d) // ignore mistakes here; sending the message will report them
+	u.complete(d)
 	return u
 }
 
@@ -113,23 +121,28 @@ func (d *document) decode() (*User, error) {
 	if err == nil {
 		return u, nil
 	}
+
 	first, ok := errors.AsType[*toml.DecodeError](err)
 	if !ok {
 		return nil, &Error{File: d.file, Err: err}
 	}
-	what, key := strings.TrimPrefix(first.Error(), "toml: "), strings.Join(first.Key(), ".")
+
+	what := strings.TrimPrefix(first.Error(), "toml: ")
+	key := strings.Join(first.Key(), ".")
 	if _, unknown := errors.AsType[*toml.StrictMissingError](err); unknown {
 		what = "unknown key"
 	} else if _, kind, ok := strings.Cut(what, " of type "); ok {
 		what = "this must be " + wanted(kind, key)
 	}
+
 	line, column := first.Position()
-	return nil, &Error{d.file, line, column, key, errors.New(what)}
+	return nil, &Error{File: d.file, Line: line, Column: column, Field: key, Err: errors.New(what)}
 }
 
 // wanted says how to write a value of a Go type in TOML.
 func wanted(kind, key string) string {
-	switch kind = strings.TrimPrefix(kind, "*"); {
+	kind = strings.TrimPrefix(kind, "*")
+	switch {
 	case kind == "bool":
 		return "true or false"
 	case kind == "int":
@@ -146,7 +159,8 @@ func wanted(kind, key string) string {
 
 // complete returns u with all defaults, or the first mistake.
 func (d *document) complete(u User) (*User, error) {
-	if u.complete(d); d.err != nil {
+	u.complete(d)
+	if d.err != nil {
 		return nil, d.err
 	}
 	return &u, nil
@@ -156,7 +170,7 @@ func (d *document) complete(u User) (*User, error) {
 func (d *document) fail(field, format string, args ...any) {
 	if d.err == nil {
 		at := locate(d.text, field)
-		d.err = &Error{d.file, at.Line, at.Column, field, fmt.Errorf(format, args...)}
+		d.err = &Error{File: d.file, Line: at.Line, Column: at.Column, Field: field, Err: fmt.Errorf(format, args...)}
 	}
 }
 
@@ -167,11 +181,15 @@ func locate(text, field string) (at unstable.Position) {
 	p.Reset([]byte(text))
 	counts := make(map[string]int) // number of tables in each array so far
 	table := ""
+
 	for p.NextExpression() {
-		e, name := p.Expression(), table
-		if e.Kind != unstable.KeyValue {
-			name = ""
+		// The key of a value continues the name of its table.
+		e := p.Expression()
+		name := ""
+		if e.Kind == unstable.KeyValue {
+			name = table
 		}
+
 		var last *unstable.Node
 		for key := e.Key(); key.Next(); {
 			last = key.Node()
@@ -186,7 +204,10 @@ func locate(text, field string) (at unstable.Position) {
 		if e.Kind != unstable.KeyValue {
 			table = name
 		}
-		if rest, ok := strings.CutPrefix("."+field, name); ok && (rest == "" || rest[0] == '.' || rest[0] == '[') {
+
+		rest, isPrefix := strings.CutPrefix("."+field, name)
+		atBoundary := rest == "" || rest[0] == '.' || rest[0] == '['
+		if isPrefix && atBoundary {
 			at = p.Shape(last.Raw).Start
 		}
 	}

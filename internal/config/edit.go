@@ -32,6 +32,7 @@ func Edit(file string, change func(*User)) error {
 		return fmt.Errorf("editing configuration: %w", err)
 	}
 	defer unlock()
+
 	d, err := read(file)
 	if err != nil {
 		return err
@@ -44,16 +45,21 @@ func Edit(file string, change func(*User)) error {
 	if err != nil {
 		return err
 	}
+
 	for i, f := range before.Folders {
 		u.Folders[i].Name = f.Name
 	}
 	change(u)
-	if g := before.S3; before.hasTarget(g.Target) && !u.hasTarget(g.Target) {
-		if g.Listen != "" {
-			return fmt.Errorf("the S3 endpoint stores its buckets at %q; turn it off first: coffer s3 off", g.Target)
+
+	s3 := before.S3
+	removesS3Target := before.hasTarget(s3.Target) && !u.hasTarget(s3.Target)
+	if removesS3Target {
+		if s3.Listen != "" {
+			return fmt.Errorf("the S3 endpoint stores its buckets at %q; turn it off first: coffer s3 off", s3.Target)
 		}
 		u.S3.Target = ""
 	}
+
 	if _, err := u.Completed(d.dir); err != nil {
 		return err
 	}
@@ -66,11 +72,13 @@ func Edit(file string, change func(*User)) error {
 // HasComments reports whether the user may have written comments into the text of a settings file.
 func HasComments(text string) bool {
 	u, err := ParseUser(text)
-	if err == nil {
-		plain, _ := u.Encode()
-		return strings.Count(strings.TrimPrefix(text, heading), "#") > strings.Count(plain, "#") // values may contain "#"
+	if err != nil {
+		return false
 	}
-	return false
+
+	// Values may contain "#", too.
+	plain, _ := u.Encode()
+	return strings.Count(strings.TrimPrefix(text, heading), "#") > strings.Count(plain, "#")
 }
 
 // CommentsFile returns the file for earlier versions of a settings file that have comments.
@@ -81,6 +89,7 @@ func SaveComments(file, text string) error {
 	if !HasComments(text) {
 		return nil
 	}
+
 	older, err := os.ReadFile(CommentsFile(file))
 	if err == nil {
 		text += "\n########## An earlier version:\n" + string(older)
@@ -101,23 +110,31 @@ func WriteUser(file string, u *User) error {
 
 // writeFile keeps a symlink and the permissions of an existing file. Only its owner can read a new file.
 func writeFile(file, text string) error {
-	mode, err := fs.FileMode(0o600), os.MkdirAll(filepath.Dir(file), 0o700)
-	if info, missing := os.Stat(file); missing == nil {
-		mode = info.Mode().Perm()
-		file, err = filepath.EvalSymlinks(file)
-	}
-	if err == nil {
-		err = durable.WriteFile(file, []byte(text), mode)
-	}
+	file, mode, err := prepareFile(file)
 	if err != nil {
+		return fmt.Errorf("writing configuration: %w", err)
+	}
+	if err := durable.WriteFile(file, []byte(text), mode); err != nil {
 		return fmt.Errorf("writing configuration: %w", err)
 	}
 	return nil
 }
 
+// prepareFile returns the path and the permissions with which file is written. For a new file, it creates the folder.
+func prepareFile(file string) (real string, mode fs.FileMode, err error) {
+	info, err := os.Stat(file)
+	if err != nil {
+		return file, 0o600, os.MkdirAll(filepath.Dir(file), 0o700)
+	}
+
+	real, err = filepath.EvalSymlinks(file)
+	return real, info.Mode().Perm(), err
+}
+
 // Encode returns u as TOML.
 func (u *User) Encode() (string, error) {
-	if !utf8.ValidString(fmt.Sprint(*u)) { // the encoder would change such a name
+	// The encoder would change such a name.
+	if !utf8.ValidString(fmt.Sprint(*u)) {
 		return "", errors.New("the settings cannot contain a path that is not valid UTF-8; " +
 			"rename the file or folder, or add the folder that contains it")
 	}
@@ -128,7 +145,8 @@ func (u *User) Encode() (string, error) {
 // Add appends the folders, targets and S3 endpoint keys of more to the settings in file.
 func Add(file string, more *User) error {
 	return Edit(file, func(u *User) {
-		u.Folders, u.Targets = append(u.Folders, more.Folders...), append(u.Targets, more.Targets...)
+		u.Folders = append(u.Folders, more.Folders...)
+		u.Targets = append(u.Targets, more.Targets...)
 		u.S3.Keys = append(u.S3.Keys, more.S3.Keys...)
 	})
 }
@@ -152,7 +170,8 @@ func Remove(file, array, name string) error {
 func SetAccessKey(file string, t Target) error {
 	return Edit(file, func(u *User) {
 		if i := slices.IndexFunc(u.Targets, func(old Target) bool { return old.Name == t.Name }); i >= 0 {
-			u.Targets[i].AccessKeyFile, u.Targets[i].SecretKeyFile = t.AccessKeyFile, t.SecretKeyFile
+			u.Targets[i].AccessKeyFile = t.AccessKeyFile
+			u.Targets[i].SecretKeyFile = t.SecretKeyFile
 		}
 	})
 }
@@ -162,10 +181,14 @@ func SetAccessKey(file string, t Target) error {
 // S3 endpoint. Only the target stays, so that the S3 endpoint finds its objects when it is turned on again.
 func SetS3Listen(file, listen string) error {
 	return Edit(file, func(u *User) {
-		if u.S3.Listen = listen; listen == "" {
+		if listen == "" {
 			u.S3 = S3{Target: u.S3.Target}
 			u.Folders = slices.DeleteFunc(u.Folders, func(f Folder) bool { return f.Bucket != "" })
-		} else if u.S3.Target == "" {
+			return
+		}
+
+		u.S3.Listen = listen
+		if u.S3.Target == "" {
 			u.S3.Target = u.Targets[0].Name
 		}
 	})

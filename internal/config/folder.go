@@ -61,6 +61,7 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 			d.fail(at+"bucket", "a folder has a bucket or a command, not both")
 		}
 	}
+
 	d.required(at+"path", f.Path)
 	d.path(at+"path", &f.Path)
 	f.Name = FolderName(f.Path)
@@ -68,6 +69,7 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 		d.fail(at+"path", "%s appears twice", f.Name)
 	}
 	names[f.Name] = true
+
 	for _, p := range f.Exclude {
 		if strings.TrimSpace(p) == "" || strings.ContainsAny(p, "\n\x00") {
 			d.fail(at+"exclude", "%q is not a pattern", p)
@@ -76,12 +78,21 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 	if f.User != "" && len(f.Command) == 0 && f.Before == "" && f.After == "" {
 		d.fail(at+"user", "needs command, before or after")
 	}
+
+	f.completeTimes(d, at, schedule)
+	d.path(at+"ping_file", &f.PingFile)
+}
+
+// completeTimes sets and checks when the folder is backed up. schedule is the default for all folders.
+func (f *Folder) completeTimes(d *document, at string, schedule []string) {
 	if f.Schedule == nil {
 		f.Schedule = schedule
 	}
-	if len(f.Schedule) == 0 && f.Before+f.After != "" {
-		f.Schedule = []string{"03:00"} // after each change, the commands would stop programs too often
+	if len(f.Schedule) == 0 && (f.Before != "" || f.After != "") {
+		// After each change, the commands would stop programs too often.
+		f.Schedule = []string{"03:00"}
 	}
+
 	f.Quiet = cmp.Or(f.Quiet, Duration(5*time.Second))
 	f.MaxWait = cmp.Or(f.MaxWait, max(f.Quiet, Duration(5*time.Minute)))
 	f.Scan = cmp.Or(f.Scan, Duration(time.Hour))
@@ -94,5 +105,4 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 	if _, err := calendar.Parse(f.Schedule); err != nil {
 		d.fail(at+"schedule", "%w", err)
 	}
-	d.path(at+"ping_file", &f.PingFile)
 }

@@ -51,12 +51,18 @@ func (k Keep) String() string {
 	if k.All {
 		return "everything"
 	}
-	var then []string
-	for _, r := range []struct {
+
+	rules := []struct {
 		n           int
 		each, unit  string
-		month, year int
-	}{{k.Daily, "daily", "day", 30, 365}, {k.Weekly, "weekly", "week", 4, 52}, {k.Monthly, "monthly", "month", 1, 12}} {
+		month, year int // the values of n that mean a month and a year
+	}{
+		{k.Daily, "daily", "day", 30, 365},
+		{k.Weekly, "weekly", "week", 4, 52},
+		{k.Monthly, "monthly", "month", 1, 12},
+	}
+	var then []string
+	for _, r := range rules {
 		switch r.n {
 		case 0:
 		case r.month:
@@ -69,6 +75,7 @@ func (k Keep) String() string {
 			then = append(then, r.each+" for "+human.Count(r.n, r.unit))
 		}
 	}
+
 	text := strings.Join(then, ", ")
 	switch {
 	case k.Within == 0:
@@ -92,6 +99,7 @@ func (m *Maintenance) complete(d *document) {
 	m.Check = cmp.Or(m.Check, Interval(week))
 	m.Rehearse = cmp.Or(m.Rehearse, Interval(week))
 	m.Download = cmp.Or(m.Download, 10e9)
+
 	for name, i := range map[string]Interval{"prune": m.Prune, "check": m.Check, "rehearse": m.Rehearse} {
 		if i > 0 && time.Duration(i) < time.Hour {
 			d.fail("maintenance."+name, "%v is too often: at least 1h", i)

@@ -65,6 +65,7 @@ func (n *Notify) complete(d *document) {
 	n.After = cmp.Or(n.After, Duration(10*time.Minute))
 	n.Remind = cmp.Or(n.Remind, Interval(3*day))
 	d.path("notify.webhook.url_file", &n.Webhook.URLFile)
+
 	m := &n.Mail
 	if m.Server == "" {
 		if m.From != "" || len(m.To) > 0 || m.User != "" {
@@ -72,6 +73,7 @@ func (n *Notify) complete(d *document) {
 		}
 		return
 	}
+
 	m.TLS = cmp.Or(m.TLS, "starttls")
 	d.address("notify.mail.server", m.Server)
 	d.oneOf("notify.mail.tls", m.TLS, "starttls", "tls")
@@ -80,6 +82,7 @@ func (n *Notify) complete(d *document) {
 	if (m.User == "") != (m.PasswordFile == "") {
 		d.fail("notify.mail.user", "user and password_file belong together")
 	}
+
 	if len(m.To) == 0 {
 		d.fail("notify.mail.to", "missing: who gets the mail")
 	}
@@ -93,7 +96,8 @@ func (n *Notify) complete(d *document) {
 }
 
 func (p *Power) complete(d *document) {
-	p.Battery, p.Metered = cmp.Or(p.Battery, new(20)), cmp.Or(p.Metered, new(true))
+	p.Battery = cmp.Or(p.Battery, new(20))
+	p.Metered = cmp.Or(p.Metered, new(true))
 	if *p.Battery < 0 || *p.Battery > 101 {
 		d.fail("power.battery", "%d is not a percentage", *p.Battery)
 	}

@@ -36,6 +36,7 @@ func Expand(dir, path string) (string, error) {
 	if foreign(path) {
 		return strings.ReplaceAll(path, `\`, "/"), nil
 	}
+
 	if path == "~" || strings.HasPrefix(filepath.ToSlash(path), "~/") {
 		home, err := os.UserHomeDir()
 		if err != nil {
@@ -46,9 +47,11 @@ func Expand(dir, path string) (string, error) {
 	if strings.HasPrefix(path, "~") {
 		return "", fmt.Errorf("%q: only ~/ is expanded, not the home of another user", path)
 	}
-	if strings.HasPrefix(path, "$") { // otherwise, coffer would look for a folder with this name
+	if strings.HasPrefix(path, "$") {
+		// Otherwise, coffer would look for a folder with this name.
 		return "", fmt.Errorf("%q: variables are not replaced: write ~/ or the whole path", path)
 	}
+
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
 	}

@@ -26,5 +26,11 @@ func home(variable, rest string) string {
 
 // foreign reports whether path is an absolute path of Windows, such as C:\Users.
 func foreign(path string) bool {
-	return len(path) > 2 && path[1] == ':' && (path[2] == '\\' || path[2] == '/') && (path[0]|0x20 >= 'a' && path[0]|0x20 <= 'z')
+	if len(path) < len(`C:\`) {
+		return false
+	}
+
+	drive := path[0] | 0x20 // in lower case
+	isLetter := 'a' <= drive && drive <= 'z'
+	return isLetter && path[1] == ':' && (path[2] == '\\' || path[2] == '/')
 }

@@ -33,7 +33,8 @@ func (u *User) Private(path string, others ...string) (patterns []string) {
 
 // Pattern returns the pattern that matches only rel, a path with slashes inside a folder.
 func Pattern(rel string) string {
-	return "/" + strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, ` `, `\ `, "\r", "[\r]").Replace(rel)
+	escape := strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`, ` `, `\ `, "\r", "[\r]")
+	return "/" + escape.Replace(rel)
 }
 
 // Apart returns an error if path leads to one of the folders of [User.Own], for example through a symlink. [LoadUser]
@@ -55,26 +56,36 @@ func Within(dir, path string) (rel string, ok bool) {
 		rel, err := filepath.Rel(dir, path)
 		return filepath.ToSlash(rel), err == nil && filepath.IsLocal(rel)
 	}
-	_, top, err := Existing(dir)
-	if err != nil {
-		top = filepath.Clean(dir)
-	}
-	_, at, err := Existing(path)
-	if err != nil {
-		at = filepath.Clean(path)
-	}
-	root, _ := os.Stat(top) // nil if it does not exist yet
-	for rel = "."; ; at, rel = filepath.Dir(at), filepath.Join(filepath.Base(at), rel) {
+
+	top := withoutLinks(dir)
+	topInfo, _ := os.Stat(top) // nil if it does not exist yet
+
+	// Walk up from path, and collect the names on the way.
+	at := withoutLinks(path)
+	rel = "."
+	for {
 		if at == top {
 			return filepath.ToSlash(rel), true
 		}
-		if info, err := os.Stat(at); err == nil && os.SameFile(info, root) {
+		if info, err := os.Stat(at); err == nil && os.SameFile(info, topInfo) {
 			return filepath.ToSlash(rel), true
 		}
 		if at == filepath.Dir(at) {
 			return "", false
 		}
+
+		rel = filepath.Join(filepath.Base(at), rel)
+		at = filepath.Dir(at)
 	}
+}
+
+// withoutLinks returns path without symlinks. If they cannot be read, it only cleans path.
+func withoutLinks(path string) string {
+	_, real, err := Existing(path)
+	if err != nil {
+		return filepath.Clean(path)
+	}
+	return real
 }
 
 // Existing returns path, or the nearest folder above it that exists. It also returns path without symlinks.

@@ -98,13 +98,17 @@ func ParseURL(address string) (Location, error) {
 		}
 		return Location{Kind: KindRclone, Path: remote}, nil
 	}
+
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
 		return Location{}, errors.New("not an address such as https://HOST/BUCKET or sftp://HOST/PATH")
 	}
-	if _, secret := u.User.Password(); secret || u.User != nil && u.Scheme != "sftp" {
+	_, hasPassword := u.User.Password()
+	strayUser := u.User != nil && u.Scheme != "sftp"
+	if hasPassword || strayUser {
 		return Location{}, errors.New("the address contains a user or a password; keep those in files of their own")
 	}
+
 	switch u.Scheme {
 	case "sftp":
 		return Location{Kind: KindSFTP, Endpoint: u.Host, User: u.User.Username(), Path: u.Path}, nil
@@ -114,6 +118,7 @@ func ParseURL(address string) (Location, error) {
 	default:
 		return Location{}, fmt.Errorf("%s:// is not supported: use https://, sftp:// or an rclone: address", u.Scheme)
 	}
+
 	bucket, prefix, _ := strings.Cut(strings.Trim(u.Path, "/"), "/")
 	if bucket == "" {
 		return Location{}, errors.New("the address names no bucket: https://HOST/BUCKET")
@@ -140,6 +145,7 @@ type Limit struct {
 
 func (t *Target) complete(d *document, at string, names map[string]bool) {
 	d.unique(at+"name", t.Name, nameForm, names)
+
 	kind := KindFolder
 	switch {
 	case (t.Path == "") == (t.URL == ""):
@@ -155,6 +161,7 @@ func (t *Target) complete(d *document, at string, names map[string]bool) {
 	case !filepath.IsLocal(t.Path):
 		d.fail(at+"path", "%q must be relative to the top of the disk", t.Path)
 	}
+
 	if t.Disk != "" && t.Path == "" {
 		d.fail(at+"disk", "a disk needs a path")
 	}
@@ -164,6 +171,7 @@ func (t *Target) complete(d *document, at string, names map[string]bool) {
 	if (t.AccessKeyFile == "") != (t.SecretKeyFile == "") {
 		d.fail(at+"access_key_file", "access_key_file and secret_key_file belong together")
 	}
+
 	d.path(at+"access_key_file", &t.AccessKeyFile)
 	d.path(at+"secret_key_file", &t.SecretKeyFile)
 	d.path(at+"ca_file", &t.CAFile)

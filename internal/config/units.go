@@ -29,18 +29,23 @@ func (d Duration) String() string {
 func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil }
 
 func (d *Duration) UnmarshalText(text []byte) error {
-	v, err := time.ParseDuration(string(text))
-	for suffix, unit := range map[string]time.Duration{"d": day, "w": week} {
-		if digits, ok := strings.CutSuffix(string(text), suffix); ok {
-			var n uint64
-			n, err = strconv.ParseUint(digits, 10, 32)
-			v = time.Duration(min(n, uint64(math.MaxInt64/unit))) * unit
-		}
-	}
-	if *d = Duration(v); err != nil || v < 0 {
+	parsed, err := parseDuration(string(text))
+	if err != nil || parsed < 0 {
 		return fmt.Errorf("%q is not a duration such as 5s, 1h30m, 1d", text)
 	}
+	*d = Duration(parsed)
 	return nil
+}
+
+// parseDuration is like [time.ParseDuration], but also accepts whole days or weeks. Too many become the most that fit.
+func parseDuration(text string) (time.Duration, error) {
+	for suffix, unit := range map[string]time.Duration{"d": day, "w": week} {
+		if digits, ok := strings.CutSuffix(text, suffix); ok {
+			n, err := strconv.ParseUint(digits, 10, 32)
+			return time.Duration(min(n, uint64(math.MaxInt64/unit))) * unit, err
+		}
+	}
+	return time.ParseDuration(text)
 }
 
 // Interval is a [Duration] or "never", which is negative.
@@ -58,11 +63,18 @@ func (i Interval) String() string {
 func (i Interval) MarshalText() ([]byte, error) { return []byte(i.String()), nil }
 
 func (i *Interval) UnmarshalText(text []byte) error {
-	err := (*Duration)(i).UnmarshalText(text)
-	if string(text) == "never" || err == nil && *i == 0 {
-		*i, err = never, nil
+	if string(text) == "never" {
+		*i = never
+		return nil
 	}
-	return err
+
+	if err := (*Duration)(i).UnmarshalText(text); err != nil {
+		return err
+	}
+	if *i == 0 {
+		*i = never
+	}
+	return nil
 }
 
 // Size is a number of bytes, such as "512", "16MiB" or "2GB". KiB, MiB, GiB and TiB are powers of
@@ -82,10 +94,13 @@ func (s Size) String() string {
 func (s Size) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
 func (s *Size) UnmarshalText(text []byte) error {
+	// The library would read "1,5GB" as 15 GB.
+	hasComma := strings.Contains(string(text), ",")
 	n, err := humanize.ParseBytes(string(text))
-	if *s = Size(n); err != nil || *s < 0 || strings.Contains(string(text), ",") { // it would read "1,5GB" as 15 GB
+	if err != nil || n > math.MaxInt64 || hasComma {
 		return fmt.Errorf("%q is not a size such as 512, 16MiB, 2GB", text)
 	}
+	*s = Size(n)
 	return nil
 }
 
@@ -111,7 +126,8 @@ func (r Rate) MarshalText() ([]byte, error) { return []byte(Size(r).String() + "
 
 func (r *Rate) UnmarshalText(text []byte) error {
 	size, ok := strings.CutSuffix(string(text), "/s")
-	if !ok || strings.HasSuffix(size, "b") || (*Size)(r).UnmarshalText([]byte(size)) != nil { // "Mb/s" would mean bits
+	meansBits := strings.HasSuffix(size, "b") // as in "Mb/s"
+	if !ok || meansBits || (*Size)(r).UnmarshalText([]byte(size)) != nil {
 		return fmt.Errorf("%q is not a rate such as 500KB/s, 2MiB/s", text)
 	}
 	return nil
@@ -125,11 +141,15 @@ func (c Clock) MarshalText() ([]byte, error) {
 }
 
 func (c *Clock) UnmarshalText(text []byte) error {
-	t, err := time.Parse("15:04", string(text))
-	if *c = Clock(time.Duration(t.Hour()*60+t.Minute()) * time.Minute); string(text) == "24:00" {
+	if string(text) == "24:00" {
 		*c = Clock(day)
-	} else if err != nil {
+		return nil
+	}
+
+	t, err := time.Parse("15:04", string(text))
+	if err != nil {
 		return fmt.Errorf("%q is not a time of day such as 08:00", text)
 	}
+	*c = Clock(time.Duration(t.Hour()*60+t.Minute()) * time.Minute)
 	return nil
 }

@@ -57,24 +57,26 @@ type S3 struct {
 
 // Check returns the first wrong value in the settings of the S3 endpoint. [LoadUser] does not return this mistake, so
 // backups continue without the S3 endpoint.
-func (g *S3) Check() error { return g.fault }
+func (s *S3) Check() error { return s.fault }
 
 // URL returns the address of the S3 endpoint for programs on this machine.
-func (g *S3) URL() string {
-	scheme, address := "http://", g.Listen
-	if g.TLSCert != "" {
+func (s *S3) URL() string {
+	scheme := "http://"
+	if s.TLSCert != "" {
 		scheme = "https://"
 	}
-	if _, port, _ := net.SplitHostPort(address); g.Everywhere() {
-		address = net.JoinHostPort("127.0.0.1", port)
+	if !s.Everywhere() {
+		return scheme + s.Listen
 	}
-	return scheme + address
+
+	_, port, _ := net.SplitHostPort(s.Listen) // Everywhere has parsed it
+	return scheme + net.JoinHostPort("127.0.0.1", port)
 }
 
 // Everywhere reports whether the S3 endpoint listens on all addresses of this machine. Then containers can use it.
 // Other machines still need TLS or AllowPlain.
-func (g *S3) Everywhere() bool {
-	host, _, err := net.SplitHostPort(g.Listen)
+func (s *S3) Everywhere() bool {
+	host, _, err := net.SplitHostPort(s.Listen)
 	return err == nil && (host == "" || net.ParseIP(host).IsUnspecified())
 }
 
@@ -130,102 +132,145 @@ func (u *User) hasTarget(name string) bool {
 
 // complete sets the defaults in u, and reports mistakes to d. It does not change the lists that u had before.
 func (u *User) complete(d *document) {
-	u.Targets, u.Folders, u.Limits = slices.Clone(u.Targets), slices.Clone(u.Folders), slices.Clone(u.Limits)
-	state, cache := userStateDir(), userCacheDir()
-	if d.dir == systemDir {
-		state, cache = "/var/lib/coffer", "/var/cache/coffer"
-	}
-	u.StateDir, u.CacheDir = cmp.Or(u.StateDir, state), cmp.Or(u.CacheDir, cache)
-	d.path("state_dir", &u.StateDir)
-	d.path("cache_dir", &u.CacheDir)
-	u.Control = cmp.Or(u.Control, filepath.Join(u.StateDir, "control.sock"))
-	d.path("control", &u.Control)
+	u.Targets = slices.Clone(u.Targets)
+	u.Folders = slices.Clone(u.Folders)
+	u.Limits = slices.Clone(u.Limits)
 	u.Host = cmp.Or(u.Host, hostname(), "localhost")
-	names := make(map[string]bool)
-	for i := range u.Targets {
-		u.Targets[i].complete(d, fmt.Sprintf("target[%d].", i), names)
-	}
-	if len(u.Targets) == 0 {
-		d.fail("target", "missing: at least one [[target]] says where the backups go")
-	}
+
+	u.completePaths(d)
+	u.completeTargets(d)
 	if _, err := calendar.Parse(u.Schedule); err != nil {
 		d.fail("schedule", "%w", err)
 	}
 	u.Keep.complete(d)
-	clear(names)
-	for i := range u.Folders {
-		at := fmt.Sprintf("folder[%d].", i)
-		u.Folders[i].complete(d, at, u.Schedule, names)
-		if slices.Contains(u.Own(), u.Folders[i].Path) {
-			d.fail(at+"path", "coffer writes its own files there, so each backup would contain the last one; name a folder in it, or move coffer's files")
-		}
-	}
+	u.completeFolders(d)
+
 	u.Maintenance.complete(d)
 	u.Notify.complete(d)
 	u.Power.complete(d)
-	for i := range u.Limits {
-		l := &u.Limits[i]
-		if l.To = cmp.Or(l.To, Clock(day)); l.From == l.To {
-			d.fail(fmt.Sprintf("limit[%d].to", i), "this is also the value of from")
-		}
-	}
+	u.completeLimits(d)
 	u.completeS3(document{file: d.file, text: d.text, dir: d.dir})
+
 	if n := len(u.Heirs.People); n != 0 && n != 3 {
 		d.fail("heirs.people", "needs three people, not %d", n)
 	}
+
 	d.address("web.listen", u.Web.Listen)
 	if at, _ := netip.ParseAddrPort(u.Web.Listen); u.Web.Listen != "" && !at.Addr().IsLoopback() {
 		d.fail("web.listen", "%q is not a loopback address such as 127.0.0.1", u.Web.Listen)
 	}
+
 	u.Log.Level = cmp.Or(u.Log.Level, "info")
 	d.oneOf("log.level", u.Log.Level, "debug", "info", "warn", "error")
+
 	d.address("metrics.listen", u.Metrics.Listen)
 	if u.Metrics.Listen != "" && !isLoopback(u.Metrics.Listen) {
 		d.fail("metrics.listen", "%q is not a loopback address such as 127.0.0.1", u.Metrics.Listen)
 	}
 }
 
-// completeS3 has a document of its own, because its mistakes are for [S3.Check].
-func (u *User) completeS3(d document) {
-	g := &u.S3
-	g.Keys = slices.Clone(g.Keys)
-	if len(u.Targets) > 0 {
-		g.Target = cmp.Or(g.Target, u.Targets[0].Name)
+func (u *User) completePaths(d *document) {
+	state, cache := userStateDir(), userCacheDir()
+	if d.dir == systemDir {
+		state = "/var/lib/coffer"
+		cache = "/var/cache/coffer"
 	}
-	if !u.hasTarget(g.Target) {
-		d.fail("s3.target", "there is no target %q", g.Target)
+
+	u.StateDir = cmp.Or(u.StateDir, state)
+	d.path("state_dir", &u.StateDir)
+	u.CacheDir = cmp.Or(u.CacheDir, cache)
+	d.path("cache_dir", &u.CacheDir)
+	u.Control = cmp.Or(u.Control, filepath.Join(u.StateDir, "control.sock"))
+	d.path("control", &u.Control)
+}
+
+func (u *User) completeTargets(d *document) {
+	if len(u.Targets) == 0 {
+		d.fail("target", "missing: at least one [[target]] says where the backups go")
 	}
-	g.Region = cmp.Or(g.Region, "us-east-1")
-	if g.Domain != "" && !domainPattern.MatchString(g.Domain) {
-		d.fail("s3.domain", `%q: want a host name without a port, such as "s3.example.org"`, g.Domain)
+
+	names := make(map[string]bool)
+	for i := range u.Targets {
+		u.Targets[i].complete(d, fmt.Sprintf("target[%d].", i), names)
 	}
-	if len(g.Keys) > 0 {
-		g.Listen = cmp.Or(g.Listen, DefaultS3Listen)
-	}
-	d.address("s3.listen", g.Listen)
-	d.path("s3.tls_cert", &g.TLSCert)
-	d.path("s3.tls_key", &g.TLSKey)
-	if (g.TLSCert == "") != (g.TLSKey == "") {
-		d.fail("s3.tls_cert", "tls_cert and tls_key belong together")
-	}
-	if g.Listen != "" && g.TLSCert == "" && !g.AllowPlain && !isLoopback(g.Listen) && !g.Everywhere() {
-		d.fail("s3.listen", "%q can be reached from other machines: that needs tls_cert and tls_key, or allow_plain = true", g.Listen)
-	}
-	seen := make(map[string]bool)
-	for i := range g.Keys {
-		k, at := &g.Keys[i], fmt.Sprintf("s3.key[%d].", i)
-		k.Rights = cmp.Or(k.Rights, "write")
-		d.unique(at+"access_key", k.AccessKey, keyForm, seen)
-		d.required(at+"secret_file", k.SecretFile)
-		d.path(at+"secret_file", &k.SecretFile)
-		d.oneOf(at+"rights", k.Rights, "read", "write")
-		for _, b := range k.Buckets {
-			if !bucketPattern.MatchString(b) || len(b) > 63 || len(b) < 3 && !strings.HasSuffix(b, "*") {
-				d.fail(at+"buckets", `%q: want the name of a bucket, such as "photos", or its beginning, such as "photos*"`, b)
-			}
+}
+
+// completeFolders needs the complete paths and targets.
+func (u *User) completeFolders(d *document) {
+	names := make(map[string]bool)
+	for i := range u.Folders {
+		at := fmt.Sprintf("folder[%d].", i)
+		u.Folders[i].complete(d, at, u.Schedule, names)
+		if slices.Contains(u.Own(), u.Folders[i].Path) {
+			d.fail(at+"path", "coffer writes its own files there, so each backup would contain the last one; "+
+				"name a folder in it, or move coffer's files")
 		}
 	}
-	g.fault = d.err
+}
+
+func (u *User) completeLimits(d *document) {
+	for i := range u.Limits {
+		limit := &u.Limits[i]
+		limit.To = cmp.Or(limit.To, Clock(day))
+		if limit.From == limit.To {
+			d.fail(fmt.Sprintf("limit[%d].to", i), "this is also the value of from")
+		}
+	}
+}
+
+// completeS3 has a document of its own, because its mistakes are for [S3.Check].
+func (u *User) completeS3(d document) {
+	s := &u.S3
+	s.Keys = slices.Clone(s.Keys)
+
+	if len(u.Targets) > 0 {
+		s.Target = cmp.Or(s.Target, u.Targets[0].Name)
+	}
+	if !u.hasTarget(s.Target) {
+		d.fail("s3.target", "there is no target %q", s.Target)
+	}
+
+	s.Region = cmp.Or(s.Region, "us-east-1")
+	if s.Domain != "" && !domainPattern.MatchString(s.Domain) {
+		d.fail("s3.domain", `%q: want a host name without a port, such as "s3.example.org"`, s.Domain)
+	}
+
+	if len(s.Keys) > 0 {
+		s.Listen = cmp.Or(s.Listen, DefaultS3Listen)
+	}
+	d.address("s3.listen", s.Listen)
+	d.path("s3.tls_cert", &s.TLSCert)
+	d.path("s3.tls_key", &s.TLSKey)
+	if (s.TLSCert == "") != (s.TLSKey == "") {
+		d.fail("s3.tls_cert", "tls_cert and tls_key belong together")
+	}
+
+	onNetwork := s.Listen != "" && !isLoopback(s.Listen) && !s.Everywhere()
+	if onNetwork && s.TLSCert == "" && !s.AllowPlain {
+		d.fail("s3.listen", "%q can be reached from other machines: that needs tls_cert and tls_key, "+
+			"or allow_plain = true", s.Listen)
+	}
+
+	seen := make(map[string]bool)
+	for i := range s.Keys {
+		s.Keys[i].complete(&d, fmt.Sprintf("s3.key[%d].", i), seen)
+	}
+	s.fault = d.err
+}
+
+func (k *S3Key) complete(d *document, at string, seen map[string]bool) {
+	k.Rights = cmp.Or(k.Rights, "write")
+	d.unique(at+"access_key", k.AccessKey, keyForm, seen)
+	d.required(at+"secret_file", k.SecretFile)
+	d.path(at+"secret_file", &k.SecretFile)
+	d.oneOf(at+"rights", k.Rights, "read", "write")
+
+	for _, b := range k.Buckets {
+		tooShort := len(b) < 3 && !strings.HasSuffix(b, "*")
+		if !bucketPattern.MatchString(b) || len(b) > 63 || tooShort {
+			d.fail(at+"buckets", `%q: want the name of a bucket, such as "photos", or its beginning, such as "photos*"`, b)
+		}
+	}
 }
 
 // Env replaces the name of the computer. See package env.
