@@ -40,15 +40,18 @@ func parse(text string) (e Entry, err error) {
 	if len(fields) == 0 || len(fields) > 2 {
 		return e, wrong
 	}
+
 	at, err := time.Parse("15:04", fields[len(fields)-1])
 	if err != nil {
 		return e, wrong
 	}
 	e.Hour, e.Minute = at.Hour(), at.Minute()
+
 	if len(fields) == 1 {
 		e.Days = [7]bool{true, true, true, true, true, true, true}
 		return e, nil
 	}
+
 	for part := range strings.SplitSeq(fields[0], ",") {
 		from, to, span := strings.Cut(part, "..")
 		first, last := day(from), day(to)
@@ -58,6 +61,7 @@ func parse(text string) (e Entry, err error) {
 		if first < 0 || last < 0 {
 			return e, wrong
 		}
+
 		for d := first; ; d = (d + 1) % 7 {
 			e.Days[d] = true
 			if d == last {
@@ -68,10 +72,11 @@ func parse(text string) (e Entry, err error) {
 	return e, nil
 }
 
-// day returns the number of a weekday, or -1.
+// day returns the number of a weekday, or -1. Its name may be short or whole.
 func day(name string) int {
-	for i, d := range days {
-		if name = strings.ToLower(name); name == d || len(name) > 3 && name == strings.ToLower(time.Weekday(i).String()) {
+	name = strings.ToLower(name)
+	for i, short := range days {
+		if name == short || name == strings.ToLower(time.Weekday(i).String()) {
 			return i
 		}
 	}
@@ -85,7 +90,8 @@ func (s Schedule) Next(t time.Time) (next time.Time) {
 		for d := range 8 {
 			day := Day(t).AddDate(0, 0, d)
 			at := At(day, time.Duration(e.Hour)*time.Hour+time.Duration(e.Minute)*time.Minute, t.Location())
-			if e.Days[day.Weekday()] && at.After(t) && (next.IsZero() || at.Before(next)) {
+			earliest := next.IsZero() || at.Before(next)
+			if e.Days[day.Weekday()] && at.After(t) && earliest {
 				next = at
 			}
 		}
@@ -102,10 +108,13 @@ func Day(t time.Time) time.Time { return wall(t).Truncate(24 * time.Hour) }
 // 03:30 instead of 02:30.
 func At(day time.Time, clock time.Duration, zone *time.Location) time.Time {
 	want := day.Add(clock)
-	by := func(near time.Duration) time.Time { // with the offset from UTC that the zone has at a time near want
+
+	// by converts want with the offset from UTC that the zone has at a time near it.
+	by := func(near time.Duration) time.Time {
 		_, offset := want.Add(near).In(zone).Zone()
 		return want.Add(-time.Duration(offset) * time.Second).In(zone)
 	}
+
 	before, after := by(-24*time.Hour), by(24*time.Hour)
 	if !wall(before).Equal(want) && wall(after).Equal(want) {
 		return after
@@ -141,9 +150,11 @@ func readZone() []byte {
 	if !set {
 		file = "/etc/localtime"
 	}
-	if file = strings.TrimPrefix(file, ":"); !strings.HasPrefix(file, "/") {
+	file = strings.TrimPrefix(file, ":")
+	if !strings.HasPrefix(file, "/") {
 		return nil
 	}
+
 	content, _ := os.ReadFile(file)
 	return content
 }

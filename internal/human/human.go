@@ -50,6 +50,7 @@ func When(t, now time.Time) string {
 	case days > 1 && days < 7:
 		return t.Format("Monday 15:04")
 	}
+
 	if t.Year() != now.Year() {
 		return t.Format("2 January 2006")
 	}
@@ -65,9 +66,12 @@ func Moments(list []time.Time, now time.Time) []string {
 	for i, t := range list {
 		texts[i] = When(t, now)
 	}
+
 	precise := slices.Clone(texts)
 	for i, t := range list {
-		if i > 0 && texts[i-1] == texts[i] || i+1 < len(texts) && texts[i+1] == texts[i] {
+		likePrevious := i > 0 && texts[i-1] == texts[i]
+		likeNext := i+1 < len(texts) && texts[i+1] == texts[i]
+		if likePrevious || likeNext {
 			t = t.In(calendar.Zone())
 			precise[i] = strings.TrimSuffix(texts[i], t.Format(" 15:04")) + t.Format(" 15:04:05")
 		}
@@ -115,9 +119,8 @@ func ShellPath(path string) string {
 
 // ShellWord quotes s for a shell if necessary.
 func ShellWord(s string) string {
-	if s != "" && strings.IndexFunc(s, func(c rune) bool {
-		return !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || strings.ContainsRune("/._:-+,@", c))
-	}) < 0 {
+	const harmless = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789/._:-+,@"
+	if s != "" && strings.Trim(s, harmless) == "" {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"

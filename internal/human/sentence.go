@@ -11,11 +11,14 @@ func Sentence(s string) string {
 	if s == "" {
 		return ""
 	}
+
+	// A name or a path at the beginning keeps its letters.
 	first, size := utf8.DecodeRuneInString(s)
 	word, _, _ := strings.Cut(s, " ")
 	if word == strings.ToLower(word) && !strings.ContainsAny(word, "/.:") {
 		s = string(unicode.ToUpper(first)) + s[size:]
 	}
+
 	if !strings.ContainsAny(s[len(s)-1:], ".!?") {
 		s += "."
 	}
@@ -26,7 +29,8 @@ func Sentence(s string) string {
 // could contain commands for the terminal, or change how the text around it looks.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
-		if unicode.IsControl(r) && r != '\n' && r != '\t' || unicode.Is(unicode.Bidi_Control, r) {
+		control := unicode.IsControl(r) && r != '\n' && r != '\t'
+		if control || unicode.Is(unicode.Bidi_Control, r) {
 			return unicode.ReplacementChar
 		}
 		return r

@@ -19,10 +19,14 @@ func parseAgo(s string) (n int, unit string) {
 	if m == nil {
 		return 0, ""
 	}
-	if n = 1; m[1] != "" {
+
+	n = 1
+	if m[1] != "" {
 		n, _ = strconv.Atoi(m[1]) // at most four digits
 	}
-	if unit = m[2] + m[3]; unit != "month" {
+
+	unit = m[2] + m[3]
+	if unit != "month" {
 		unit = unit[:1]
 	}
 	return n, unit
@@ -39,33 +43,45 @@ func ParseUntil(s string, now time.Time) (time.Time, error) {
 	case "h":
 		return now.Add(-time.Duration(n) * time.Hour), nil
 	}
+
 	end := 24 * time.Hour
-	clock := false
+	hasClock := false
 	if len(words) > 0 {
-		for layout, unit := range map[string]time.Duration{"15:04": time.Minute, "15:04:05": time.Second} {
-			if at, err := time.Parse(layout, words[len(words)-1]); err == nil {
-				end = at.Sub(at.Truncate(24*time.Hour)) + unit
-				words, clock = words[:len(words)-1], true
-				break
-			}
+		if clockEnd, ok := parseClock(words[len(words)-1]); ok {
+			end = clockEnd
+			hasClock = true
+			words = words[:len(words)-1]
 		}
 	}
-	day, err := parseDay(strings.Join(words, " "), calendar.Day(now), clock)
+
+	day, err := parseDay(strings.Join(words, " "), calendar.Day(now), hasClock)
 	if err != nil {
 		return day, fmt.Errorf("%q is not a time such as yesterday, 18:40, \"2 days ago\" or 2026-12-03", s)
 	}
-	moment := func(day time.Time) time.Time { return calendar.At(day, end, now.Location()).Add(-1) }
-	if len(words) == 0 && moment(day).After(now.Add(time.Minute)) {
-		day = day.AddDate(0, 0, -1) // in the morning, 18:40 means yesterday
+
+	// In the morning, 18:40 means yesterday.
+	lastMoment := func(day time.Time) time.Time { return calendar.At(day, end, now.Location()).Add(-1) }
+	if len(words) == 0 && lastMoment(day).After(now.Add(time.Minute)) {
+		day = day.AddDate(0, 0, -1)
 	}
-	return moment(day), nil
+	return lastMoment(day), nil
+}
+
+// parseClock parses "18:40" or "18:40:05". It returns the time from midnight to the end of this minute or second.
+func parseClock(word string) (end time.Duration, ok bool) {
+	for layout, unit := range map[string]time.Duration{"15:04": time.Minute, "15:04:05": time.Second} {
+		if at, err := time.Parse(layout, word); err == nil {
+			return at.Sub(at.Truncate(24*time.Hour)) + unit, true
+		}
+	}
+	return 0, false
 }
 
 // parseDay returns a [calendar.Day].
-func parseDay(s string, today time.Time, clock bool) (time.Time, error) {
+func parseDay(s string, today time.Time, hasClock bool) (time.Time, error) {
 	switch s {
 	case "":
-		if clock {
+		if hasClock {
 			return today, nil
 		}
 	case "today", "now", "just now":
@@ -73,6 +89,7 @@ func parseDay(s string, today time.Time, clock bool) (time.Time, error) {
 	case "yesterday":
 		return today.AddDate(0, 0, -1), nil
 	}
+
 	switch n, unit := parseAgo(s); unit {
 	case "d":
 		return today.AddDate(0, 0, -n), nil
@@ -83,18 +100,21 @@ func parseDay(s string, today time.Time, clock bool) (time.Time, error) {
 	case "y":
 		return today.AddDate(-n, 0, 0), nil
 	}
+
 	for back := range 8 {
 		day := today.AddDate(0, 0, -back)
 		name := strings.ToLower(day.Weekday().String())
-		if back < 7 && s == name || back > 0 && s == "last "+name {
+		if (back < 7 && s == name) || (back > 0 && s == "last "+name) {
 			return day, nil
 		}
 	}
+
 	for _, layout := range []string{"2006-01-02", "2 January 2006"} {
 		if day, err := time.Parse(layout, s); err == nil {
 			return day, nil
 		}
 	}
+
 	day, err := time.Parse("2 January", s)
 	day = time.Date(today.Year(), day.Month(), day.Day(), 0, 0, 0, 0, time.UTC)
 	if day.After(today) {
