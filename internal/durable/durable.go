@@ -26,23 +26,29 @@ func WriteFile(path string, data []byte, perm os.FileMode) (err error) {
 			err = fmt.Errorf("writing %s: %w", path, err)
 		}
 	}()
+
 	if uid, gid := OtherOwner(filepath.Dir(path)); uid != 0 {
 		_ = f.Chown(uid, gid) // if this fails, the file belongs to root
 	}
-	_, err = f.Write(data)
-	if err == nil {
-		err = f.Chmod(perm)
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err != nil {
+	err = writeAndSync(f, data, perm)
+	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
+
 	if err := rename(temp, path); err != nil {
 		return err
 	}
 	return SyncDir(filepath.Dir(path))
+}
+
+func writeAndSync(f *os.File, data []byte, perm os.FileMode) error {
+	if _, err := f.Write(data); err != nil {
+		return err
+	}
+	if err := f.Chmod(perm); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // Remove removes the file at path, if it exists, and the temporary files of interrupted writes. Call [SyncDir] to make
@@ -53,6 +59,7 @@ func Remove(path string) error {
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
+
 	for _, e := range all {
 		if e.Name() != filepath.Base(path) && !strings.HasPrefix(e.Name(), tempPrefix(path)) {
 			continue
@@ -93,6 +100,7 @@ func MkdirAll(dir string, perm os.FileMode) error {
 		}
 		return nil
 	}
+
 	parent := filepath.Dir(dir)
 	if parent != dir {
 		if err := MkdirAll(parent, perm); err != nil {

@@ -17,15 +17,19 @@ func SyncNames(dir *os.File) error {
 	if err != nil {
 		return err
 	}
+
 	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
 	// Only a folder that is open for writing can be flushed.
-	h, err := windows.CreateFile(path, windows.FILE_WRITE_DATA, share, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
+	h, err := windows.CreateFile(path, windows.FILE_WRITE_DATA, share, nil,
+		windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
 	if err != nil {
 		return &os.PathError{Op: "sync", Path: dir.Name(), Err: err}
 	}
 	defer windows.CloseHandle(h)
+
 	err = windows.FlushFileBuffers(h)
-	if errors.Is(err, windows.ERROR_ACCESS_DENIED) || errors.Is(err, windows.ERROR_INVALID_FUNCTION) { // this file system cannot sync folders
+	if errors.Is(err, windows.ERROR_ACCESS_DENIED) || errors.Is(err, windows.ERROR_INVALID_FUNCTION) {
+		// This file system cannot sync folders.
 		return nil
 	}
 	return err

@@ -24,12 +24,7 @@ func TryLock(path string) (unlock func(), err error) { return open(path, false, 
 func Share(path string) (unlock func(), err error) { return open(path, true, true) }
 
 func open(path string, wait, shared bool) (unlock func(), err error) {
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
-	if errors.Is(err, os.ErrExist) { // it keeps its owner, because it may be a link to any file
-		f, err = os.OpenFile(path, os.O_RDWR, 0)
-	} else if uid, gid := durable.OtherOwner(filepath.Dir(path)); err == nil && uid != 0 {
-		_ = f.Chown(uid, gid) // otherwise, one command with sudo would lock the owner of the folder out for good
-	}
+	f, err := openOrCreate(path)
 	if err != nil {
 		return nil, err
 	}
@@ -38,4 +33,21 @@ func open(path string, wait, shared bool) (unlock func(), err error) {
 		return nil, fmt.Errorf("locking %s: %w", path, err)
 	}
 	return func() { f.Close() }, nil
+}
+
+func openOrCreate(path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
+	if errors.Is(err, os.ErrExist) {
+		// An existing file keeps its owner, because it may be a link to any file.
+		return os.OpenFile(path, os.O_RDWR, 0)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	// Otherwise, one command with sudo would lock the owner of the folder out for good.
+	if uid, gid := durable.OtherOwner(filepath.Dir(path)); uid != 0 {
+		_ = f.Chown(uid, gid)
+	}
+	return f, nil
 }

@@ -17,6 +17,7 @@ func lock(f *os.File, wait, shared bool) error {
 	if !wait {
 		how |= unix.LOCK_NB
 	}
+
 	for {
 		err := unix.Flock(int(f.Fd()), how)
 		switch {

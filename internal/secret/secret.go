@@ -22,21 +22,17 @@ const maxSize = 32 << 10
 // Read returns the content of a file without surrounding spaces. It returns an error if other users can read the file.
 // It does not check this for credentials from systemd, because their folder is private.
 func Read(file string) (string, error) {
-	dir := os.Getenv("CREDENTIALS_DIRECTORY")
-	name, credential := strings.CutPrefix(file, Credentials)
-	switch {
-	case credential && dir == "":
-		return "", fmt.Errorf("%s: systemd gave no credentials", file)
-	case credential:
-		file = filepath.Join(dir, filepath.Base(name))
-	case dir != "" && filepath.Dir(file) == filepath.Clean(dir):
-		credential = true
+	file, credential, err := resolve(file)
+	if err != nil {
+		return "", err
 	}
+
 	f, err := os.Open(file)
 	if err != nil {
 		return "", err
 	}
 	defer f.Close()
+
 	info, err := f.Stat()
 	if err != nil {
 		return "", err
@@ -44,6 +40,7 @@ func Read(file string) (string, error) {
 	if Exposed(info, 0o077) && !credential {
 		return "", fmt.Errorf("%s: mode %v lets others read it", file, info.Mode().Perm())
 	}
+
 	b, err := io.ReadAll(io.LimitReader(f, maxSize+1))
 	if err != nil {
 		return "", err
@@ -51,10 +48,25 @@ func Read(file string) (string, error) {
 	if len(b) > maxSize {
 		return "", fmt.Errorf("%s: more than %d bytes", file, maxSize)
 	}
-	if b = bytes.TrimSpace(b); len(b) == 0 {
+
+	b = bytes.TrimSpace(b)
+	if len(b) == 0 {
 		return "", errors.New(file + " is empty")
 	}
 	return string(b), nil
+}
+
+// resolve replaces [Credentials] in the path of a secret. It also reports whether systemd has provided the file.
+func resolve(file string) (path string, credential bool, err error) {
+	dir := os.Getenv("CREDENTIALS_DIRECTORY")
+	name, named := strings.CutPrefix(file, Credentials)
+	if !named {
+		return file, dir != "" && filepath.Dir(file) == filepath.Clean(dir), nil
+	}
+	if dir == "" {
+		return "", false, fmt.Errorf("%s: systemd gave no credentials", file)
+	}
+	return filepath.Join(dir, filepath.Base(name)), true, nil
 }
 
 // Authorities reads a PEM file with the only authorities to trust. Without a file, it returns nil, which means those of
@@ -63,6 +75,7 @@ func Authorities(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
+
 	pem, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
