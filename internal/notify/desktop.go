@@ -33,6 +33,7 @@ func sendDesktop(ctx context.Context, _ *config.Notify, m Message) error {
 	default:
 		return callBus(ctx, title, body, urgent)
 	}
+
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("asking the desktop: %w: %s", err, bytes.TrimSpace(out))
 	}
@@ -52,13 +53,18 @@ const toastScript = `$ErrorActionPreference = 'Stop'; ` +
 // names of files.
 func toast(ctx context.Context, title, body string, urgent bool) *exec.Cmd {
 	begin, end := `<toast>`, `</toast>`
-	if urgent { // a reminder stays only if it has a button
-		begin, end = `<toast scenario="reminder">`, `<actions><action activationType="system" arguments="dismiss" content=""/></actions></toast>`
+	if urgent {
+		// A reminder stays only if it has a button.
+		begin = `<toast scenario="reminder">`
+		end = `<actions><action activationType="system" arguments="dismiss" content=""/></actions></toast>`
 	}
+
 	b := bytes.NewBufferString(begin + `<visual><binding template="ToastGeneric">`)
 	for _, line := range []string{"coffer", title, body} {
-		_ = xml.NewEncoder(b).EncodeElement(line, xml.StartElement{Name: xml.Name{Local: "text"}}) // never fails for a string
+		text := xml.StartElement{Name: xml.Name{Local: "text"}}
+		_ = xml.NewEncoder(b).EncodeElement(line, text) // never fails for a string
 	}
+
 	cmd := exec.CommandContext(ctx, "powershell.exe", "-NoProfile", "-NonInteractive", "-Command", toastScript)
 	cmd.Env = append(os.Environ(), "COFFER_TOAST="+b.String()+`</binding></visual>`+end)
 	return cmd
@@ -86,6 +92,7 @@ func callBus(ctx context.Context, title, body string, urgent bool) error {
 		return fmt.Errorf("asking the desktop: %w", err)
 	}
 	defer conn.Close()
+
 	urgency := byte(1)
 	if urgent {
 		urgency = 2

@@ -25,6 +25,7 @@ func sendMail(ctx context.Context, n *config.Notify, m Message) error {
 	msg.SetMessageID()
 	msg.SetGenHeader("Auto-Submitted", "auto-generated")
 	msg.SetBodyString(mail.TypeTextPlain, m.Text+"\n")
+
 	server, err := mailClient(c)
 	if err != nil {
 		return err
@@ -43,27 +44,40 @@ func sendMail(ctx context.Context, n *config.Notify, m Message) error {
 // mailClient returns a client that always uses TLS.
 func mailClient(c *config.NotifyMail) (*mail.Client, error) {
 	host, text, err := net.SplitHostPort(c.Server)
-	port, err2 := strconv.Atoi(text)
-	if err := errors.Join(err, err2); err != nil {
+	if err != nil {
 		return nil, &refused{fmt.Errorf("mail server %q: %w", c.Server, err)}
 	}
+	port, err := strconv.Atoi(text)
+	if err != nil {
+		return nil, &refused{fmt.Errorf("mail server %q: %w", c.Server, err)}
+	}
+
 	authorities, err := secret.Authorities(c.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("authorities of the mail server: %w", err)
 	}
+
 	conf := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12, RootCAs: authorities}
-	o := []mail.Option{mail.WithPort(port), mail.WithTimeout(timeout), mail.WithTLSConfig(conf), mail.WithTLSPolicy(mail.TLSMandatory), mail.WithHELO("localhost")}
+	options := []mail.Option{
+		mail.WithPort(port),
+		mail.WithTimeout(timeout),
+		mail.WithTLSConfig(conf),
+		mail.WithTLSPolicy(mail.TLSMandatory),
+		mail.WithHELO("localhost"),
+	}
 	if c.TLS == "tls" {
-		o = append(o, mail.WithSSL())
+		options = append(options, mail.WithSSL())
 	}
 	if c.User != "" {
 		password, err := secret.Read(c.PasswordFile)
 		if err != nil {
 			return nil, fmt.Errorf("reading the mail password: %w", err)
 		}
-		o = append(o, mail.WithSMTPAuth(mail.SMTPAuthAutoDiscover), mail.WithUsername(c.User), mail.WithPassword(password))
+		options = append(options, mail.WithSMTPAuth(mail.SMTPAuthAutoDiscover))
+		options = append(options, mail.WithUsername(c.User), mail.WithPassword(password))
 	}
-	client, err := mail.NewClient(host, o...)
+
+	client, err := mail.NewClient(host, options...)
 	if err != nil {
 		return nil, &refused{fmt.Errorf("mail server %s: %w", c.Server, err)}
 	}

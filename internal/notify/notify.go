@@ -89,6 +89,7 @@ func message(u *config.User, n Notice) Message {
 		m.Text = m.subject() + "\n" + n.Text
 		return m
 	}
+
 	var lines []string
 	for _, p := range n.Problems {
 		if !u.Notify.Details {
@@ -104,6 +105,7 @@ func message(u *config.User, n Notice) Message {
 	if n.Change != Solved && len(n.Problems) > 0 {
 		lines = append(lines, `"coffer status" on that machine says more.`)
 	}
+
 	first := m.subject()
 	if u.Notify.Details {
 		m.Host = u.Host
@@ -120,6 +122,7 @@ func (m *Message) subject() string {
 	if n := len(m.Problems); n > 1 {
 		what = fmt.Sprintf("%d problems with the backups", n)
 	}
+
 	switch m.Event {
 	case string(Began):
 		return "coffer: " + what
@@ -188,12 +191,15 @@ func New(log *zap.Logger) *Notifier {
 func (n *Notifier) Tell(ctx context.Context, u *config.User, notice Notice) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+
 	m := message(u, notice)
 	for _, ch := range channels(&u.Notify) {
 		if notice.Change == News && ch.name != "desktop" {
 			continue
 		}
-		before, done := n.last[ch.name], make(chan struct{})
+
+		before := n.last[ch.name]
+		done := make(chan struct{})
 		n.last[ch.name] = done
 		go func() {
 			defer close(done)
@@ -256,6 +262,7 @@ func persist(ctx context.Context, delays []time.Duration, try func(context.Conte
 		if err == nil || len(delays) == 0 || errors.As(err, new(*refused)) {
 			return err
 		}
+
 		select {
 		case <-ctx.Done():
 			return errors.Join(ctx.Err(), err)
@@ -284,17 +291,20 @@ func Send(ctx context.Context, u *config.User, notice Notice) []Delivery {
 }
 
 func deliver(ctx context.Context, u *config.User, notice Notice, delays []time.Duration) []Delivery {
-	m, on := message(u, notice), channels(&u.Notify)
+	m := message(u, notice)
+	on := channels(&u.Notify)
 	all := make([]Delivery, len(on))
-	var some sync.WaitGroup
+
+	var senders sync.WaitGroup
 	for i, ch := range on {
-		some.Go(func() {
+		senders.Go(func() {
 			all[i].Channel = ch.name
-			if err := persist(ctx, delays, func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) }); err != nil {
+			send := func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) }
+			if err := persist(ctx, delays, send); err != nil {
 				all[i].Error = err.Error()
 			}
 		})
 	}
-	some.Wait()
+	senders.Wait()
 	return all
 }

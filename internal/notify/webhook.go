@@ -48,7 +48,7 @@ func post(ctx context.Context, file, suffix string, body []byte) error {
 		return fmt.Errorf("reading the address: %w", err)
 	}
 	u, err := url.Parse(address)
-	if err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
+	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") {
 		return &refused{fmt.Errorf("%s holds no http:// or https:// address", file)}
 	}
 	if suffix != "" {
@@ -60,18 +60,25 @@ func post(ctx context.Context, file, suffix string, body []byte) error {
 		return &refused{fmt.Errorf("the address in %s is not valid", file)}
 	}
 	req.Header = http.Header{"User-Agent": {"coffer"}, "Content-Type": {"application/json"}}
+
 	resp, err := send(req)
 	if err != nil {
-		return fmt.Errorf("the address in %s does not answer: %w", file, errors.Unwrap(err)) // err contains the secret address
+		// The outermost error contains the secret address.
+		return fmt.Errorf("the address in %s does not answer: %w", file, errors.Unwrap(err))
 	}
 	defer resp.Body.Close()
-	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10) // so that the connection can be reused
-	err = fmt.Errorf("the address in %s answers %s", file, resp.Status)
-	switch {
-	case resp.StatusCode < 300:
+
+	// Read the body, so that the connection can be reused.
+	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10)
+	status := resp.StatusCode
+	if status < 300 {
 		return nil
-	case resp.StatusCode < 500 && resp.StatusCode != http.StatusTooManyRequests && resp.StatusCode != http.StatusRequestTimeout:
-		return &refused{err}
 	}
-	return err
+
+	err = fmt.Errorf("the address in %s answers %s", file, resp.Status)
+	temporary := status >= 500 || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout
+	if temporary {
+		return err
+	}
+	return &refused{err}
 }

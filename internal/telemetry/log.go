@@ -23,13 +23,18 @@ func NewLogger(level zap.AtomicLevel) *zap.Logger {
 
 func newLogger(w zapcore.WriteSyncer, level zapcore.LevelEnabler, toJournal, terminal bool) *zap.Logger {
 	c := zap.NewProductionEncoderConfig()
-	c.TimeKey, c.MessageKey, c.NameKey = "time", "message", "part"
+	c.TimeKey = "time"
+	c.MessageKey = "message"
+	c.NameKey = "part"
 	c.EncodeTime = zapcore.RFC3339NanoTimeEncoder
 	c.EncodeDuration = zapcore.StringDurationEncoder
-	c.CallerKey, c.StacktraceKey = "", ""
+	c.CallerKey = zapcore.OmitKey
+	c.StacktraceKey = zapcore.OmitKey
 	if toJournal {
-		c.TimeKey, c.LevelKey = "", ""
+		c.TimeKey = zapcore.OmitKey
+		c.LevelKey = zapcore.OmitKey
 	}
+
 	enc := zapcore.NewJSONEncoder(c)
 	if terminal || toJournal {
 		c.ConsoleSeparator = " "
@@ -54,6 +59,7 @@ func (e journalEncoder) EncodeEntry(entry zapcore.Entry, fields []zapcore.Field)
 		return nil, err
 	}
 	defer line.Free()
+
 	out := buffers.Get()
 	out.AppendByte('<')
 	out.AppendInt(int64(syslogLevel(entry.Level)))

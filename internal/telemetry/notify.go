@@ -48,6 +48,7 @@ func (n *Notifier) Watchdog(ctx context.Context, alive func() error) error {
 		<-ctx.Done()
 		return nil
 	}
+
 	tick := time.NewTicker(interval / 2)
 	defer tick.Stop()
 	for {
@@ -56,6 +57,7 @@ func (n *Notifier) Watchdog(ctx context.Context, alive func() error) error {
 		} else {
 			n.send(daemon.SdNotifyWatchdog)
 		}
+
 		select {
 		case <-ctx.Done():
 			return nil

@@ -18,6 +18,7 @@ func NewRegistry(version string) *prometheus.Registry {
 		collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
 	)
+
 	info := prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "coffer_build_info",
 		Help: "Always 1. The labels contain the versions.",
@@ -68,6 +69,7 @@ func (l *Lease) Register(c prometheus.Collector) error {
 	if err != nil {
 		return err
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.held = append(l.held, c)
