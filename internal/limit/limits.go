@@ -19,8 +19,8 @@ type Window struct {
 	Download int64
 }
 
-// holds reports whether a time of day is in the window.
-func (w Window) holds(at time.Duration) bool {
+// contains reports whether a time of day is in the window.
+func (w Window) contains(at time.Duration) bool {
 	if w.From <= w.To {
 		return w.From <= at && at < w.To
 	}
@@ -55,7 +55,8 @@ func NewLimits() *Limits {
 func (l *Limits) Set(windows []Window) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.windows, l.checked = windows, time.Time{}
+	l.windows = windows
+	l.checked = time.Time{}
 	l.refresh(time.Now())
 }
 
@@ -65,11 +66,12 @@ func (l *Limits) refresh(now time.Time) {
 		return
 	}
 	l.checked = now
+
 	hour, minute, second := now.In(calendar.Zone()).Clock()
 	at := time.Duration(hour)*time.Hour + time.Duration(minute)*time.Minute + time.Duration(second)*time.Second
 	up, down := rate.Inf, rate.Inf
 	for _, w := range l.windows {
-		if !w.holds(at) {
+		if !w.contains(at) {
 			continue
 		}
 		if w.Upload > 0 {
@@ -80,6 +82,7 @@ func (l *Limits) refresh(now time.Time) {
 		}
 		break
 	}
+
 	l.up.SetLimit(up)
 	l.down.SetLimit(down)
 }
@@ -102,7 +105,7 @@ func (l *Limits) Download(ctx context.Context, r io.Reader) io.Reader {
 
 type reader struct {
 	ctx    context.Context
-	r      io.Reader
+	source io.Reader
 	limits *Limits
 	rate   *rate.Limiter
 }
@@ -111,10 +114,11 @@ func (r reader) Read(p []byte) (int, error) {
 	r.limits.mu.Lock()
 	r.limits.refresh(time.Now())
 	r.limits.mu.Unlock()
+
 	if r.rate.Limit() == rate.Inf {
-		return r.r.Read(p)
+		return r.source.Read(p)
 	}
-	n, err := r.r.Read(p[:min(len(p), limitPiece)])
+	n, err := r.source.Read(p[:min(len(p), limitPiece)])
 	if late := r.rate.WaitN(r.ctx, n); late != nil {
 		return 0, late
 	}

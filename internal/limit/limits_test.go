@@ -16,10 +16,10 @@ func TestWindows(t *testing.T) {
 		{0, false, true}, {6*time.Hour - 1, false, true}, {6 * time.Hour, false, false}, {8 * time.Hour, true, false},
 		{18*time.Hour - 1, true, false}, {18 * time.Hour, false, false}, {22 * time.Hour, false, true},
 	} {
-		if got := day.holds(tt.at); got != tt.day {
+		if got := day.contains(tt.at); got != tt.day {
 			t.Errorf("day at %v: %t", tt.at, got)
 		}
-		if got := night.holds(tt.at); got != tt.night {
+		if got := night.contains(tt.at); got != tt.night {
 			t.Errorf("night at %v: %t", tt.at, got)
 		}
 	}

@@ -46,20 +46,40 @@ func limit(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
 		if r.Body != http.NoBody {
-			b := &body{r.Body, control, r.Context().Value(connKey{}).(*conn), time.Now().Add(strangerTime), r.ProtoMajor == 2}
-			if !b.http2 { // if the handler does not read the body, net/http does
-				_ = control.SetReadDeadline(b.until)
-			}
-			r = r.WithContext(r.Context()) // net/http must see its own body, or it reads all of it before it sends an error
-			r.Body = b
+			r = limitBody(r, control)
 		}
-		if r.ProtoMajor == 2 { // a client can stop one response, and still read from the connection
+
+		// With HTTP/2, a client can stop one response, and still read from the connection.
+		if r.ProtoMajor == 2 {
 			s := stream{w, control}
-			defer s.extend() // for the end of the response, which is in a buffer
 			w = s
+
+			// The end of the response is still in a buffer when the handler returns.
+			defer s.extend()
 		}
 		h.ServeHTTP(w, r)
 	})
+}
+
+// limitBody returns a copy of r whose body has deadlines.
+func limitBody(r *http.Request, control *http.ResponseController) *http.Request {
+	b := &body{
+		ReadCloser: r.Body,
+		control:    control,
+		conn:       r.Context().Value(connKey{}).(*conn),
+		until:      time.Now().Add(strangerTime),
+		http2:      r.ProtoMajor == 2,
+	}
+
+	// If the handler does not read the body, net/http does.
+	if !b.http2 {
+		_ = control.SetReadDeadline(b.until)
+	}
+
+	// net/http must keep its own body. Otherwise, it reads all of it before it sends an error.
+	limited := r.WithContext(r.Context())
+	limited.Body = b
+	return limited
 }
 
 // body is the body of a request. If the client is too slow, Read returns [os.ErrDeadlineExceeded].
@@ -77,7 +97,9 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	_ = b.control.SetReadDeadline(b.until)
 	n, err := b.ReadCloser.Read(p)
-	if err == io.EOF || b.http2 { // at the end, net/http reads to notice that the client hangs up; a timeout looks the same
+
+	// At the end, net/http reads to notice that the client hangs up. A timeout would look the same.
+	if err == io.EOF || b.http2 {
 		_ = b.control.SetReadDeadline(time.Time{})
 	}
 	return n, err

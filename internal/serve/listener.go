@@ -28,33 +28,39 @@ func (l *listener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &conn{Conn: accepted, l: l, from: network(accepted.RemoteAddr())}
+
+	c := &conn{Conn: accepted, listener: l, from: network(accepted.RemoteAddr())}
 	c.ended, c.end = context.WithCancel(context.Background())
+	if victim := l.admit(c); victim != nil {
+		// Closing waits for the goroutine that reads. During a flood, new connections would queue up meanwhile.
+		victim.forget()
+		go victim.Close()
+	}
+	return c, nil
+}
+
+// admit counts c as the newest stranger. If there are too many connections now, it returns the one to close.
+func (l *listener) admit(c *conn) (victim *conn) {
 	limit := maxConnections
 	if l.small {
 		limit = smallConnections
 	}
 
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.strangers[c.from] = append(l.strangers[c.from], c)
-	var victim *conn
 	l.open++
-	if l.open > limit {
-		most := l.strangers[c.from]
-		for _, all := range l.strangers {
-			if len(all) >= len(most) && all[0] != c {
-				most = all
-			}
+	if l.open <= limit {
+		return nil
+	}
+
+	most := l.strangers[c.from]
+	for _, all := range l.strangers {
+		if len(all) >= len(most) && all[0] != c {
+			most = all
 		}
-		victim = most[0]
 	}
-	l.mu.Unlock()
-	if victim != nil {
-		// Closing waits for the goroutine that reads. During a flood, new connections would queue up meanwhile.
-		victim.forget()
-		go victim.Close()
-	}
-	return c, nil
+	return most[0]
 }
 
 func network(a net.Addr) netip.Prefix {
@@ -67,11 +73,11 @@ func network(a net.Addr) netip.Prefix {
 // conn is a connection of a listener.
 type conn struct {
 	net.Conn
-	l       *listener
-	from    netip.Prefix
-	trusted atomic.Int32 // number of running requests that have called Trust
-	closed  atomic.Bool
-	bound   atomic.Bool // a write deadline is set
+	listener *listener
+	from     netip.Prefix
+	trusted  atomic.Int32 // number of running requests that have called Trust
+	closed   atomic.Bool
+	bound    atomic.Bool // a write deadline is set
 
 	ended context.Context // done when the connection is closed
 	end   context.CancelFunc
@@ -107,15 +113,17 @@ func (c *conn) forget() {
 
 // update makes c the newest stranger, unless it is trusted or closed. It also frees places for other connections.
 func (c *conn) update(places int) {
-	l := c.l
+	l := c.listener
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.open -= places
+
 	all := slices.DeleteFunc(l.strangers[c.from], func(other *conn) bool { return other == c })
 	if c.trusted.Load() == 0 && !c.closed.Load() {
 		all = append(all, c)
 	}
-	if l.strangers[c.from] = all; len(all) == 0 {
+	l.strangers[c.from] = all
+	if len(all) == 0 {
 		delete(l.strangers, c.from)
 	}
 }
@@ -140,6 +148,7 @@ func (c *conn) Write(b []byte) (int, error) {
 			return 0, err
 		}
 	}
+
 	n, err := c.Conn.Write(b)
 	if err != nil {
 		c.Close() // otherwise, TLS would continue to read

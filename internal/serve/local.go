@@ -38,11 +38,13 @@ func isLocal(peer *net.TCPAddr) bool {
 	if peer.IP.IsLoopback() {
 		return true
 	}
+
 	route, err := net.DialUDP("udp", nil, (*net.UDPAddr)(peer)) // sends nothing
 	if err != nil {
 		return false
 	}
 	defer route.Close()
+
 	from := route.LocalAddr().(*net.UDPAddr).IP
 	if from.Equal(peer.IP) { // rootless containers connect from an address of the machine
 		return true

@@ -13,18 +13,29 @@ import (
 // Only Linux tells it, and only after the server has accepted the connection.
 func Owner(local, remote string) string {
 	here, err := netip.ParseAddrPort(local)
-	there, err2 := netip.ParseAddrPort(remote)
-	if err != nil || err2 != nil {
+	if err != nil {
 		return ""
 	}
-	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} { // a socket for IPv6 also speaks IPv4
-		list, _ := os.ReadFile(file) // absent on other systems
+	there, err := netip.ParseAddrPort(remote)
+	if err != nil {
+		return ""
+	}
+
+	// These are the columns of the tables.
+	const source, destination, user, inode = 1, 2, 7, 9
+
+	// A socket for IPv6 also speaks IPv4.
+	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
+		table, _ := os.ReadFile(file) // absent on other systems
 		from, to := kernelName(there, file), kernelName(here, file)
-		for line := range strings.Lines(string(list)) {
+		for line := range strings.Lines(string(table)) {
 			// A connection that is closed, or not yet accepted, has no inode. It may seem to belong to root.
-			const user, inode = 7, 9
-			if f := strings.Fields(line); len(f) > inode && f[1] == from && f[2] == to && f[inode] != "0" {
-				return f[user]
+			fields := strings.Fields(line)
+			if len(fields) <= inode || fields[inode] == "0" {
+				continue
+			}
+			if fields[source] == from && fields[destination] == to {
+				return fields[user]
 			}
 		}
 	}

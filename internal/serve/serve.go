@@ -33,15 +33,20 @@ type Server struct {
 
 // build returns the http.Server, with all limits that net/http can enforce.
 func (s Server) build() *http.Server {
-	handler, headerBytes := limit(s.Handler), maxHeaderBytes
+	handler := limit(s.Handler)
+	headerBytes := maxHeaderBytes
 	if s.Small {
-		handler, headerBytes = limitFields(handler), smallHeaderBytes
+		handler = limitFields(handler)
+		headerBytes = smallHeaderBytes
 	}
 
 	return &http.Server{
-		Handler: handler, ErrorLog: log.New(panics{}, "", 0),
-		ReadHeaderTimeout: headerTime, IdleTimeout: idleTime, MaxHeaderBytes: headerBytes,
-		HTTP2: &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
+		Handler:           handler,
+		ErrorLog:          log.New(panics{}, "", 0),
+		ReadHeaderTimeout: headerTime,
+		IdleTimeout:       idleTime,
+		MaxHeaderBytes:    headerBytes,
+		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			if t, ok := c.(*tls.Conn); ok {
 				c = t.NetConn()
@@ -79,29 +84,34 @@ func (s Server) Run(ctx context.Context, l net.Listener) error {
 	case s.TLS != nil:
 		l = tls.NewListener(l, s.TLS)
 	}
-	base, cut := context.WithCancel(context.WithoutCancel(ctx))
-	defer cut()
-	h := s.build()
-	h.BaseContext = func(net.Listener) context.Context { return base }
+
+	base, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelRequests()
+	server := s.build()
+	server.BaseContext = func(net.Listener) context.Context { return base }
 	conns := &connections{busy: make(map[net.Conn]time.Time), changed: make(chan struct{}, 1)}
-	h.ConnState = conns.note
+	server.ConnState = conns.note
+
 	served := make(chan error, 1)
-	go func() { served <- h.Serve(l) }()
+	go func() { served <- server.Serve(l) }()
 	select {
 	case err := <-served:
-		return fmt.Errorf("serving on %s: %w", l.Addr(), errors.Join(err, h.Close()))
+		return fmt.Errorf("serving on %s: %w", l.Addr(), errors.Join(err, server.Close()))
 	case <-ctx.Done():
 	}
+
+	// When Serve has returned, all connections are known.
 	if err := l.Close(); err != nil {
-		return errors.Join(err, h.Close())
+		return errors.Join(err, server.Close())
 	}
-	if err := <-served; !errors.Is(err, net.ErrClosed) { // all connections are known from now on
-		return errors.Join(err, h.Close())
+	if err := <-served; !errors.Is(err, net.ErrClosed) {
+		return errors.Join(err, server.Close())
 	}
-	h.SetKeepAlivesEnabled(false)
+
+	server.SetKeepAlivesEnabled(false)
 	conns.drain(s.Drain)
-	cut()
-	if err := h.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
+	cancelRequests()
+	if err := server.Close(); err != nil && !errors.Is(err, net.ErrClosed) {
 		return err
 	}
 	return nil
@@ -125,6 +135,7 @@ func (c *connections) note(conn net.Conn, state http.ConnState) {
 		delete(c.busy, conn)
 	}
 	c.mu.Unlock()
+
 	select {
 	case c.changed <- struct{}{}:
 	default:
@@ -137,6 +148,7 @@ func (c *connections) drain(limit time.Duration) {
 	defer end.Stop()
 	grace := time.NewTimer(newConnGrace)
 	defer grace.Stop()
+
 	for !c.quiet() {
 		select {
 		case <-end.C:
