@@ -14,10 +14,13 @@ import (
 // fileSystems returns the mount table. It does not access the file systems.
 func fileSystems() ([]unix.Statfs_t, error) {
 	n, err := unix.Getfsstat(nil, unix.MNT_NOWAIT)
-	table := make([]unix.Statfs_t, n+8) // more disks may be mounted meanwhile
-	if err == nil {
-		n, err = unix.Getfsstat(table, unix.MNT_NOWAIT)
+	if err != nil {
+		return nil, fmt.Errorf("listing disks: %w", err)
 	}
+
+	// More disks may be mounted meanwhile.
+	table := make([]unix.Statfs_t, n+8)
+	n, err = unix.Getfsstat(table, unix.MNT_NOWAIT)
 	if err != nil {
 		return nil, fmt.Errorf("listing disks: %w", err)
 	}

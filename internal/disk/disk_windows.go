@@ -32,11 +32,15 @@ func drive(name string) (d Disk, ok bool) {
 	if kind != windows.DRIVE_FIXED && kind != windows.DRIVE_REMOVABLE {
 		return d, false
 	}
+
 	var label, system [windows.MAX_PATH + 1]uint16
 	var serial, flags uint32
-	if windows.GetVolumeInformation(root, &label[0], uint32(len(label)), &serial, nil, &flags, &system[0], uint32(len(system))) != nil || serial == 0 {
+	err = windows.GetVolumeInformation(root, &label[0], uint32(len(label)), &serial, nil, &flags,
+		&system[0], uint32(len(system)))
+	if err != nil || serial == 0 {
 		return d, false // for example, an empty card reader
 	}
+
 	d.UUID = fmt.Sprintf("%04X-%04X", serial>>16, serial&0xffff)
 	if windows.UTF16ToString(system[:]) == "NTFS" {
 		d.UUID = cmp.Or(ntfsSerial(name), d.UUID)
@@ -44,7 +48,9 @@ func drive(name string) (d Disk, ok bool) {
 	d.Label = cmp.Or(windows.UTF16ToString(label[:]), name)
 	d.Free, d.Size, _ = Room(d.Path) // unknown: 0
 	d.ReadOnly = flags&windows.FILE_READ_ONLY_VOLUME != 0
-	d.External = kind == windows.DRIVE_REMOVABLE || !strings.EqualFold(name, os.Getenv("SystemDrive")) // USB disks count as fixed
+
+	// Windows calls USB disks fixed.
+	d.External = kind == windows.DRIVE_REMOVABLE || !strings.EqualFold(name, os.Getenv("SystemDrive"))
 	return d, true
 }
 
@@ -62,14 +68,18 @@ func ntfsSerial(drive string) string {
 	if err != nil {
 		return ""
 	}
-	h, err := windows.CreateFile(path, 0, windows.FILE_SHARE_READ|windows.FILE_SHARE_WRITE, nil, windows.OPEN_EXISTING, 0, 0)
+	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE
+	h, err := windows.CreateFile(path, 0, share, nil, windows.OPEN_EXISTING, 0, 0)
 	if err != nil {
 		return ""
 	}
 	defer windows.CloseHandle(h)
+
 	var volume [16]uint64 // NTFS_VOLUME_DATA_BUFFER, which begins with the serial number
 	var n uint32
-	if windows.DeviceIoControl(h, windows.FSCTL_GET_NTFS_VOLUME_DATA, nil, 0, (*byte)(unsafe.Pointer(&volume)), uint32(unsafe.Sizeof(volume)), &n, nil) != nil {
+	err = windows.DeviceIoControl(h, windows.FSCTL_GET_NTFS_VOLUME_DATA, nil, 0,
+		(*byte)(unsafe.Pointer(&volume)), uint32(unsafe.Sizeof(volume)), &n, nil)
+	if err != nil {
 		return ""
 	}
 	return fmt.Sprintf("%016X", volume[0])
@@ -91,7 +101,8 @@ func Flush(string) error { return nil }
 
 // Unportable returns why other computers cannot read the disk at path, or "". It does not recognise BitLocker.
 func Unportable(path string) string {
-	if volume := filepath.VolumeName(path); len(volume) != len("C:") || strings.EqualFold(volume, os.Getenv("SystemDrive")) {
+	volume := filepath.VolumeName(path)
+	if len(volume) != len("C:") || strings.EqualFold(volume, os.Getenv("SystemDrive")) {
 		return "it is not a disk that can be unplugged"
 	}
 	return ""

@@ -28,11 +28,22 @@ type mount struct {
 func mounts() (all []mount, err error) {
 	table, err := os.ReadFile(mountTable)
 	for line := range strings.Lines(string(table)) {
-		own, fs, _ := strings.Cut(line, " - ")
-		if a, b := strings.Fields(own), strings.Fields(fs); len(a) > 5 && len(b) > 1 {
-			options := strings.Split(a[5]+","+b[len(b)-1], ",")
-			all = append(all, mount{a[2], a[3], unescape(a[4]), b[0], unescape(b[1]), slices.Contains(options, "ro")})
+		// proc_pid_mountinfo(5) describes the fields. Those after the dash are about the file system.
+		before, after, _ := strings.Cut(line, " - ")
+		ofMount, ofFS := strings.Fields(before), strings.Fields(after)
+		if len(ofMount) < 6 || len(ofFS) < 2 {
+			continue
 		}
+
+		options := strings.Split(ofMount[5]+","+ofFS[len(ofFS)-1], ",")
+		all = append(all, mount{
+			number:   ofMount[2],
+			root:     ofMount[3],
+			path:     unescape(ofMount[4]),
+			kind:     ofFS[0],
+			source:   unescape(ofFS[1]),
+			readOnly: slices.Contains(options, "ro"),
+		})
 	}
 	return all, err
 }
@@ -79,8 +90,10 @@ func MissingMount(dir, fstab string) string {
 		if len(table) == 0 || len(fields) < 2 || strings.HasPrefix(fields[0], "#") {
 			continue
 		}
+
 		point := path.Clean(unescape(fields[1]))
-		if point != "/" && below(dir, point) && !slices.ContainsFunc(table, func(m mount) bool { return m.path == point }) {
+		mounted := slices.ContainsFunc(table, func(m mount) bool { return m.path == point })
+		if point != "/" && below(dir, point) && !mounted {
 			return point
 		}
 	}

@@ -24,36 +24,59 @@ func Watch(ctx context.Context, fn func()) error {
 		return fmt.Errorf("watching for disks: %w", err)
 	}
 	defer unix.Close(table)
+
+	// Closing this pipe interrupts the poll.
 	r, w, err := os.Pipe()
 	if err != nil {
 		return fmt.Errorf("watching for disks: %w", err)
 	}
 	defer r.Close()
-	stop := context.AfterFunc(ctx, func() { w.Close() }) // interrupts the poll below
+	stop := context.AfterFunc(ctx, func() { w.Close() })
 	defer func() {
 		if stop() {
 			w.Close()
 		}
 	}()
+
 	devices := watchDevices()
 	if devices >= 0 {
 		defer unix.Close(devices)
 	}
-	fds := []unix.PollFd{{Fd: int32(table), Events: unix.POLLPRI}, {Fd: int32(devices), Events: unix.POLLIN}, {Fd: int32(r.Fd())}} // poll ignores the descriptor -1
+
 	for {
 		fn()
-		for fds[0].Revents, fds[1].Revents = 0, 0; fds[0].Revents == 0 && fds[1].Revents == 0; {
-			if _, err := unix.Poll(fds, -1); err != nil && err != unix.EINTR {
-				return fmt.Errorf("watching for disks: %w", err)
-			}
-			if ctx.Err() != nil {
-				return nil
-			}
+		if err := awaitChange(ctx, table, devices, int(r.Fd())); err != nil {
+			return fmt.Errorf("watching for disks: %w", err)
 		}
-		if fds[1].Revents != 0 {
-			_, _ = unix.Read(devices, make([]byte, 4096)) // only empties the file: fn finds the change itself
+		if ctx.Err() != nil {
+			return nil
 		}
 	}
+}
+
+// awaitChange waits until the mount table or the devices change, or ctx is done. devices may be -1, which poll ignores.
+// The other end of the pipe interrupt must be closed when ctx is done.
+func awaitChange(ctx context.Context, table, devices, interrupt int) error {
+	for ctx.Err() == nil {
+		fds := []unix.PollFd{
+			{Fd: int32(table), Events: unix.POLLPRI},
+			{Fd: int32(devices), Events: unix.POLLIN},
+			{Fd: int32(interrupt)},
+		}
+		if _, err := unix.Poll(fds, -1); err != nil && err != unix.EINTR {
+			return err
+		}
+
+		mountsChanged, devicesChanged := fds[0].Revents != 0, fds[1].Revents != 0
+		if devicesChanged {
+			// This only empties the file. The caller finds the change itself.
+			_, _ = unix.Read(devices, make([]byte, 4096))
+		}
+		if mountsChanged || devicesChanged {
+			break
+		}
+	}
+	return nil
 }
 
 // watchDevices returns a file that becomes readable when a disk is plugged in or unplugged, or -1 after an error.

@@ -38,8 +38,10 @@ func KeepAwake(ctx context.Context, busy func() bool) {
 			return
 		case <-time.After(look):
 		}
+
 		_, battery := onBattery()
-		switch want := busy() && !battery; {
+		want := busy() && !battery
+		switch {
 		case want && allow == nil:
 			allow = inhibitSleep(ctx)
 		case !want && allow != nil:

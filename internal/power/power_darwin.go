@@ -23,5 +23,8 @@ func inhibitSleep(context.Context) (allow func()) {
 	if err := cmd.Start(); err != nil {
 		return nil
 	}
-	return func() { _, _ = cmd.Process.Kill(), cmd.Wait() }
+	return func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	}
 }

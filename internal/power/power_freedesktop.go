@@ -22,7 +22,9 @@ func onBattery() (level int, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	sum, n, discharging := 0, 0, false
+
+	var sum, batteries int
+	discharging := false
 	for _, e := range entries {
 		read := func(name string) string {
 			b, err := os.ReadFile(filepath.Join(supplies, e.Name(), name))
@@ -31,13 +33,15 @@ func onBattery() (level int, ok bool) {
 			}
 			return strings.TrimSpace(string(b))
 		}
+
 		switch read("type") {
 		case "Battery":
 			level, err := strconv.Atoi(read("capacity"))
 			if err != nil || read("scope") == "Device" { // for example, the battery of a mouse
 				continue
 			}
-			sum, n = sum+level, n+1
+			sum += level
+			batteries++
 			discharging = discharging || read("status") == "Discharging"
 		case "Mains", "USB", "Wireless":
 			if read("online") == "1" {
@@ -45,10 +49,11 @@ func onBattery() (level int, ok bool) {
 			}
 		}
 	}
-	if n == 0 || !discharging {
+
+	if batteries == 0 || !discharging {
 		return 0, false
 	}
-	return sum / n, true
+	return sum / batteries, true
 }
 
 // Values of NetworkManager's NMMetered that mean "metered".
@@ -67,6 +72,7 @@ func isMetered(ctx context.Context) bool {
 		return false
 	}
 	defer conn.Close()
+
 	var v dbus.Variant
 	err = conn.Object("org.freedesktop.NetworkManager", "/org/freedesktop/NetworkManager").CallWithContext(ctx,
 		"org.freedesktop.DBus.Properties.Get", dbus.FlagNoAutoStart, "org.freedesktop.NetworkManager", "Metered").Store(&v)
@@ -82,10 +88,14 @@ func inhibitSleep(ctx context.Context) (allow func()) {
 		return nil
 	}
 	defer conn.Close()
+
 	login := conn.Object("org.freedesktop.login1", "/org/freedesktop/login1")
-	for _, what := range []string{"sleep:idle", "idle"} { // without a session, only "idle" is allowed
+
+	// Without a session, only "idle" is allowed.
+	for _, what := range []string{"sleep:idle", "idle"} {
 		var fd dbus.UnixFD
-		err = login.CallWithContext(ctx, "org.freedesktop.login1.Manager.Inhibit", 0, what, "coffer", "A backup is running", "block").Store(&fd)
+		err = login.CallWithContext(ctx, "org.freedesktop.login1.Manager.Inhibit", 0,
+			what, "coffer", "A backup is running", "block").Store(&fd)
 		if err == nil {
 			lock := os.NewFile(uintptr(fd), "inhibitor")
 			return func() { lock.Close() }

@@ -30,6 +30,7 @@ func Eject(ctx context.Context, uuid string) error {
 			}
 			return fmt.Errorf("unmounting the disk: %w", err)
 		}
+
 		drive, _ := about["Drive"].Value().(dbus.ObjectPath)
 		if u.call(drive, "Drive.PowerOff") != nil {
 			_ = u.call(drive, "Drive.Eject") // a loop device supports neither
@@ -55,25 +56,29 @@ func Unmounted(ctx context.Context) ([]disk.Disk, error) {
 		return nil, err
 	}
 	defer u.conn.Close()
+
 	all, err := u.objects()
+	if err != nil {
+		return nil, err
+	}
+
 	var found []disk.Disk
 	for _, interfaces := range all {
 		about := interfaces[udisksName+".Block"]
 		fs, mountable := interfaces[udisksName+".Filesystem"]
 		points, _ := fs["MountPoints"].Value().([][]byte)
-		if !mountable || len(points) > 0 || is(about, "HintIgnore") || is(about, "HintSystem") || is(about, "ReadOnly") {
+		unsuitable := is(about, "HintIgnore") || is(about, "HintSystem") || is(about, "ReadOnly")
+		uuid := text(about, "IdUUID")
+		if !mountable || len(points) > 0 || unsuitable || uuid == "" {
 			continue
 		}
+
 		size, _ := about["Size"].Value().(uint64)
-		d := disk.Disk{UUID: text(about, "IdUUID"), Label: text(about, "IdLabel"), Free: int64(size), Size: int64(size), External: true}
-		if drive, _ := about["Drive"].Value().(dbus.ObjectPath); d.Label == "" {
-			d.Label = cmp.Or(text(all[drive][udisksName+".Drive"], "Model"), "Disk")
-		}
-		if d.UUID != "" {
-			found = append(found, d)
-		}
+		drive, _ := about["Drive"].Value().(dbus.ObjectPath)
+		label := cmp.Or(text(about, "IdLabel"), text(all[drive][udisksName+".Drive"], "Model"), "Disk")
+		found = append(found, disk.Disk{UUID: uuid, Label: label, Free: int64(size), Size: int64(size), External: true})
 	}
-	return found, err
+	return found, nil
 }
 
 type properties = map[string]dbus.Variant
@@ -98,6 +103,7 @@ func connect(ctx context.Context) (*client, error) {
 	if address == "" {
 		address = "unix:path=/run/dbus/system_bus_socket"
 	}
+
 	conn, err := dbus.Connect(address, dbus.WithContext(ctx))
 	if err != nil {
 		return nil, fmt.Errorf("asking udisks: %w", err)
@@ -106,7 +112,8 @@ func connect(ctx context.Context) (*client, error) {
 }
 
 func (u *client) objects() (all map[dbus.ObjectPath]map[string]properties, err error) {
-	err = u.conn.Object(udisksName, "/org/freedesktop/UDisks2").CallWithContext(u.ctx, "org.freedesktop.DBus.ObjectManager.GetManagedObjects", 0).Store(&all)
+	manager := u.conn.Object(udisksName, "/org/freedesktop/UDisks2")
+	err = manager.CallWithContext(u.ctx, "org.freedesktop.DBus.ObjectManager.GetManagedObjects", 0).Store(&all)
 	if err != nil {
 		return nil, fmt.Errorf("asking udisks: %w", err)
 	}
@@ -130,6 +137,7 @@ func withBlock(ctx context.Context, uuid string, fn func(*client, dbus.ObjectPat
 		return err
 	}
 	defer u.conn.Close()
+
 	all, err := u.objects()
 	if err != nil {
 		return err
