@@ -40,7 +40,9 @@ type Node struct {
 
 // DeviceNumbers splits Rdev as Linux does.
 func (n *Node) DeviceNumbers() (major, minor uint32) {
-	return uint32(n.Rdev>>8)&0xfff | uint32(n.Rdev>>32)&^0xfff, uint32(n.Rdev)&0xff | uint32(n.Rdev>>12)&^0xff
+	major = uint32(n.Rdev>>8)&0xfff | uint32(n.Rdev>>32)&^0xfff
+	minor = uint32(n.Rdev)&0xff | uint32(n.Rdev>>12)&^0xff
+	return major, minor
 }
 
 // Tree reads a directory.
@@ -49,15 +51,19 @@ func (r *Repo) Tree(ctx context.Context, id ID) ([]Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var t struct {
 		Nodes []Node `json:"nodes"`
 	}
 	if err := json.Unmarshal(b, &t); err != nil {
 		return nil, fmt.Errorf("directory %s: %w: %w", id, ErrCorrupt, err)
 	}
+
 	for i := range t.Nodes {
 		n := &t.Nodes[i]
-		name, err := strconv.Unquote(`"` + n.Name + `"`) // restic escapes bytes that JSON cannot contain
+
+		// restic escapes bytes that JSON cannot contain.
+		name, err := strconv.Unquote(`"` + n.Name + `"`)
 		if err != nil || name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") {
 			return nil, fmt.Errorf("directory %s: name %q: %w", id, n.Name, ErrCorrupt)
 		}
@@ -84,20 +90,36 @@ func (r *Repo) Blob(ctx context.Context, id ID) ([]byte, error) {
 	if !ok {
 		return nil, fmt.Errorf("blob %s: no index knows it: %w", id, ErrCorrupt)
 	}
-	name := "data/" + r.packs[p.pack].String()[:2] + "/" + r.packs[p.pack].String()
+
+	pack := r.packs[p.pack].String()
+	name := "data/" + pack[:2] + "/" + pack
 	sealed, err := r.ahead.read(ctx, r, name, p)
 	if err != nil {
 		return nil, err
 	}
-	b, err := r.key.open(sealed)
-	if err == nil && p.raw > 0 {
-		b, err = r.zstd.DecodeAll(b, make([]byte, 0, p.raw))
-	}
-	if err == nil && ID(sha256.Sum256(b)) != id {
-		err = fmt.Errorf("its hash does not match: %w", ErrCorrupt)
-	}
+
+	b, err := r.openBlob(sealed, id, p)
 	if err != nil {
 		return nil, fmt.Errorf("reading %s: blob %s: %w: %w", name, id, ErrCorrupt, err)
+	}
+	return b, nil
+}
+
+// openBlob decrypts, decompresses and verifies a blob.
+func (r *Repo) openBlob(sealed []byte, id ID, p blobLocation) ([]byte, error) {
+	b, err := r.key.open(sealed)
+	if err != nil {
+		return nil, err
+	}
+	if p.raw > 0 {
+		b, err = r.zstd.DecodeAll(b, make([]byte, 0, p.raw))
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	if ID(sha256.Sum256(b)) != id {
+		return nil, fmt.Errorf("its hash does not match: %w", ErrCorrupt)
 	}
 	return b, nil
 }
@@ -111,7 +133,12 @@ type cache struct {
 type cachedRange struct {
 	pack int32
 	off  uint32
-	b    []byte
+	data []byte
+}
+
+func (c cachedRange) contains(p blobLocation) bool {
+	end := uint64(c.off) + uint64(len(c.data))
+	return c.pack == p.pack && c.off <= p.offset && uint64(p.offset)+uint64(p.length) <= end
 }
 
 const (
@@ -124,11 +151,12 @@ func (c *cache) read(ctx context.Context, r *Repo, name string, p blobLocation) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, x := range c.ranges {
-		if x.pack == p.pack && x.off <= p.offset && uint64(p.offset)+uint64(p.length) <= uint64(x.off)+uint64(len(x.b)) {
+		if x.contains(p) {
 			c.ranges = append(slices.Delete(c.ranges, i, i+1), x)
-			return x.b[p.offset-x.off:][:p.length], nil
+			return x.data[p.offset-x.off:][:p.length], nil
 		}
 	}
+
 	// If the pack ends earlier, the answer is shorter than n.
 	n := max(int64(p.length), aheadBytes)
 	b, err := r.read(ctx, name, int64(p.offset), n, n)
@@ -138,6 +166,7 @@ func (c *cache) read(ctx context.Context, r *Repo, name string, p blobLocation) 
 	if len(b) < int(p.length) {
 		return nil, fmt.Errorf("reading %s: it ends at %d: %w", name, int(p.offset)+len(b), ErrCorrupt)
 	}
+
 	if len(c.ranges) == keptRanges {
 		c.ranges = slices.Delete(c.ranges, 0, 1)
 	}

@@ -34,6 +34,7 @@ func (f *folder) Get(_ context.Context, name string, off, n int64) (io.ReadClose
 	if err != nil {
 		return nil, notExist(err)
 	}
+
 	info, err := file.Stat()
 	if err == nil && !info.Mode().IsRegular() {
 		err = fmt.Errorf("%s is no file: %w", name, ErrCorrupt)
@@ -41,6 +42,7 @@ func (f *folder) Get(_ context.Context, name string, off, n int64) (io.ReadClose
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
+
 	if n < 0 {
 		n = max(info.Size()-off, 0)
 	}

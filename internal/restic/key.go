@@ -33,7 +33,11 @@ func (k *key) open(b []byte) ([]byte, error) {
 	if len(b) < overhead {
 		return nil, fmt.Errorf("%d bytes: %w", len(b), ErrCorrupt)
 	}
-	iv, body, tag := b[:ivSize], b[ivSize:len(b)-poly1305.TagSize], [16]byte(b[len(b)-poly1305.TagSize:])
+	end := len(b) - poly1305.TagSize
+	iv := b[:ivSize]
+	body := b[ivSize:end]
+	tag := [16]byte(b[end:])
+
 	block, err := aes.NewCipher(k.k[:])
 	if err != nil {
 		return nil, err
@@ -44,7 +48,9 @@ func (k *key) open(b []byte) ([]byte, error) {
 	if !poly1305.Verify(&tag, body, &mac) {
 		return nil, fmt.Errorf("not authentic: %w", ErrCorrupt)
 	}
-	if block, err = aes.NewCipher(k.encrypt[:]); err != nil {
+
+	block, err = aes.NewCipher(k.encrypt[:])
+	if err != nil {
 		return nil, err
 	}
 	out := make([]byte, len(body))
@@ -62,12 +68,23 @@ type keyFile struct {
 	Data []byte `json:"data"`
 }
 
+// acceptable reports whether scrypt can run with these parameters, in limited memory and time.
+func (f keyFile) acceptable() bool {
+	if f.KDF != "scrypt" || f.N < 2 || f.R < 1 || f.P < 1 {
+		return false
+	}
+
+	// scrypt needs 128*N*R bytes. This product could overflow.
+	return f.N <= maxKDF/128 && f.R <= maxKDF/128/f.N && f.P <= 64
+}
+
 // unlock returns the key that the password opens.
 func (r *Repo) unlock(ctx context.Context, password string) (*key, error) {
 	names, err := r.names(ctx, "keys/")
 	if err != nil {
 		return nil, err
 	}
+
 	for _, name := range names {
 		b, err := r.whole(ctx, name)
 		if err != nil {
@@ -81,6 +98,7 @@ func (r *Repo) unlock(ctx context.Context, password string) (*key, error) {
 			return nil, fmt.Errorf("reading %s: %w", name, err)
 		}
 	}
+
 	if len(names) == 0 {
 		return nil, fmt.Errorf("it has no keys: %w", ErrCorrupt)
 	}
@@ -93,9 +111,10 @@ func openKey(b []byte, password string) (*key, error) {
 	if err := json.Unmarshal(bytes.TrimSpace(b), &f); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	if f.KDF != "scrypt" || f.N < 2 || f.R < 1 || f.P < 1 || f.N > maxKDF/128 || f.R > maxKDF/128/f.N || f.P > 64 {
+	if !f.acceptable() {
 		return nil, fmt.Errorf("parameters of %.20q: %w", f.KDF, ErrCorrupt)
 	}
+
 	derived, err := scrypt.Key([]byte(password), f.Salt, f.N, f.R, f.P, 64)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
@@ -105,6 +124,7 @@ func openKey(b []byte, password string) (*key, error) {
 	if err != nil {
 		return nil, ErrPassword
 	}
+
 	var master struct {
 		MAC struct {
 			K []byte `json:"k"`
@@ -112,7 +132,8 @@ func openKey(b []byte, password string) (*key, error) {
 		} `json:"mac"`
 		Encrypt []byte `json:"encrypt"`
 	}
-	if err := json.Unmarshal(raw, &master); err != nil || len(master.MAC.K) != 16 || len(master.MAC.R) != 16 || len(master.Encrypt) != 32 {
+	err = json.Unmarshal(raw, &master)
+	if err != nil || len(master.MAC.K) != 16 || len(master.MAC.R) != 16 || len(master.Encrypt) != 32 {
 		return nil, fmt.Errorf("master key: %w", ErrCorrupt)
 	}
 	return &key{encrypt: [32]byte(master.Encrypt), k: [16]byte(master.MAC.K), r: [16]byte(master.MAC.R)}, nil

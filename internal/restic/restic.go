@@ -90,32 +90,44 @@ type blobLocation struct {
 
 // Open opens a repository with one of its passwords and reads its index.
 func Open(ctx context.Context, f Files, password string) (*Repo, error) {
-	r := &Repo{files: f, blobs: make(map[ID]blobLocation)}
-	var err error
-	if r.zstd, err = zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxFile), zstd.WithDecoderConcurrency(2)); err != nil {
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxFile), zstd.WithDecoderConcurrency(2))
+	if err != nil {
 		return nil, fmt.Errorf("opening a restic repository: %w", err)
 	}
-	if _, err := r.whole(ctx, "config"); errors.Is(err, ErrNotExist) {
+	r := &Repo{files: f, zstd: decoder, blobs: make(map[ID]blobLocation)}
+
+	_, err = r.whole(ctx, "config")
+	if errors.Is(err, ErrNotExist) {
 		return nil, fmt.Errorf("there is no restic repository: %w", err)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, fmt.Errorf("opening a restic repository: %w", err)
 	}
-	if r.key, err = r.unlock(ctx, password); err != nil {
+
+	r.key, err = r.unlock(ctx, password)
+	if err != nil {
 		return nil, fmt.Errorf("opening a restic repository: %w", err)
 	}
-	var config struct {
-		Version int `json:"version"`
-	}
-	if err := r.document(ctx, "config", false, &config); err != nil {
+	if err := r.checkVersion(ctx); err != nil {
 		return nil, fmt.Errorf("opening a restic repository: %w", err)
-	}
-	if config.Version != 1 && config.Version != 2 {
-		return nil, fmt.Errorf("opening a restic repository: version %d: %w", config.Version, ErrVersion)
 	}
 	if err := r.readIndex(ctx); err != nil {
 		return nil, fmt.Errorf("reading the index of a restic repository: %w", err)
 	}
 	return r, nil
+}
+
+func (r *Repo) checkVersion(ctx context.Context) error {
+	var config struct {
+		Version int `json:"version"`
+	}
+	if err := r.document(ctx, "config", false, &config); err != nil {
+		return err
+	}
+	if config.Version != 1 && config.Version != 2 {
+		return fmt.Errorf("version %d: %w", config.Version, ErrVersion)
+	}
+	return nil
 }
 
 // whole reads a file.
@@ -129,6 +141,7 @@ func (r *Repo) read(ctx context.Context, name string, off, n, most int64) ([]byt
 		return nil, fmt.Errorf("reading %s: %w", name, err)
 	}
 	defer body.Close()
+
 	b, err := io.ReadAll(io.LimitReader(body, most+1))
 	if err == nil && int64(len(b)) > most {
 		err = fmt.Errorf("more than %d bytes: %w", most, ErrCorrupt)
@@ -148,16 +161,28 @@ func (r *Repo) document(ctx context.Context, name string, named bool, v any) err
 	if sum := sha256.Sum256(b); named && hex.EncodeToString(sum[:]) != path.Base(name) {
 		return fmt.Errorf("reading %s: its hash does not match: %w", name, ErrCorrupt)
 	}
-	if b, err = r.key.open(b); err == nil && len(b) > 0 && b[0] == 2 { // uncompressed files begin with [ or {
-		b, err = r.zstd.DecodeAll(b[1:], nil)
-	}
-	if err == nil {
-		err = json.Unmarshal(b, v)
-	}
-	if err != nil {
+	if err := r.decode(b, v); err != nil {
 		return fmt.Errorf("reading %s: %w: %w", name, ErrCorrupt, err)
 	}
 	return nil
+}
+
+// decode decrypts a JSON file, and decompresses it if necessary.
+func (r *Repo) decode(sealed []byte, v any) error {
+	b, err := r.key.open(sealed)
+	if err != nil {
+		return err
+	}
+
+	// An uncompressed file begins with [ or {.
+	const compressed = 2
+	if len(b) > 0 && b[0] == compressed {
+		b, err = r.zstd.DecodeAll(b[1:], nil)
+		if err != nil {
+			return err
+		}
+	}
+	return json.Unmarshal(b, v)
 }
 
 // names lists the files of a folder whose names are hashes.
@@ -193,6 +218,7 @@ func (r *Repo) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	all := make([]*Snapshot, len(names))
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(fetchers)
@@ -208,6 +234,7 @@ func (r *Repo) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
+
 	slices.SortFunc(all, func(a, b *Snapshot) int { return a.Time.Compare(b.Time) })
 	return all, nil
 }
@@ -231,18 +258,26 @@ func (r *Repo) readIndex(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	for _, name := range names {
 		var x indexFile
 		if err := r.document(ctx, name, true, &x); err != nil {
 			return err
 		}
+
 		for _, p := range x.Packs {
 			r.packs = append(r.packs, p.ID)
 			for _, b := range p.Blobs {
 				if b.Length > maxBlob || b.Raw > maxBlob || b.Length < overhead {
 					return fmt.Errorf("reading %s: blob of %d bytes: %w", name, b.Length, ErrCorrupt)
 				}
-				r.blobs[b.ID] = blobLocation{int32(len(r.packs) - 1), b.Offset, b.Length, b.Raw, b.Type == "tree"}
+				r.blobs[b.ID] = blobLocation{
+					pack:   int32(len(r.packs) - 1),
+					offset: b.Offset,
+					length: b.Length,
+					raw:    b.Raw,
+					tree:   b.Type == "tree",
+				}
 			}
 		}
 	}
