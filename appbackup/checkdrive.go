@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"coffer/internal/sleep"
 )
 
 const (
@@ -107,8 +109,8 @@ func (c *driveCheck) checkNameTwice(ctx context.Context) error {
 	}
 
 	// Some drives store times in whole seconds.
-	if err := pauseCheck(ctx, time.Second); err != nil {
-		return err
+	if !sleep.For(ctx, time.Second) {
+		return ctx.Err()
 	}
 	newer := c.newSample("twice.json", 60)
 	if err := c.put(ctx, newer); err != nil {
@@ -276,8 +278,8 @@ func (c *driveCheck) listUntil(ctx context.Context, compare func(map[string][]Ob
 		if err := compare(listed); err == nil || time.Now().After(deadline) {
 			return err
 		}
-		if err := pauseCheck(ctx, checkListingWait/12); err != nil {
-			return err
+		if !sleep.For(ctx, checkListingWait/12) {
+			return ctx.Err()
 		}
 	}
 }
@@ -343,8 +345,8 @@ func repeatRequest[T any](ctx context.Context, method string, request func() (T,
 			return none, fmt.Errorf("%w: %s: %v", ErrOffline, method, err)
 		}
 
-		if err := pauseCheck(ctx, 250*time.Millisecond<<attempt); err != nil {
-			return none, err
+		if !sleep.For(ctx, 250*time.Millisecond<<attempt) {
+			return none, ctx.Err()
 		}
 	}
 }
@@ -362,13 +364,4 @@ func inParallel[T any](ctx context.Context, items []T, fn func(context.Context, 
 	}
 	err := group.Wait()
 	return cmp.Or(err, ctx.Err())
-}
-
-func pauseCheck(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -24,6 +24,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/secret"
 	"coffer/internal/serve"
+	"coffer/internal/sleep"
 	"coffer/internal/telemetry"
 	"coffer/machine"
 	"coffer/proxy"
@@ -342,7 +343,7 @@ func (e *endpoint) resolveKeys(ctx context.Context) {
 	defer cancel()
 	err := ask(first)
 	go func() {
-		for err != nil && sleep(ctx, time.Minute) {
+		for err != nil && sleep.For(ctx, time.Minute) {
 			err = ask(ctx)
 		}
 	}()

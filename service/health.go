@@ -13,6 +13,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/sleep"
 	"coffer/machine"
 	"coffer/proxy"
 	"coffer/proxy/objects"
@@ -214,7 +215,7 @@ func (g *endpointRunner) listening(ctx context.Context) (*endpoint, error) {
 		if tried, err := e.health.port(); tried {
 			return e, err
 		}
-		if !sleep(ctx, 50*time.Millisecond) {
+		if !sleep.For(ctx, 50*time.Millisecond) {
 			return nil, ctx.Err()
 		}
 	}

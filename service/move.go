@@ -13,6 +13,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/sleep"
 	"coffer/machine"
 	"coffer/proxy/objects"
 	"coffer/seal"
@@ -216,7 +217,7 @@ func (v *mover) cancel(ctx context.Context, e *endpoint) error {
 		v.mu.Lock()
 		v.stop()
 		v.mu.Unlock()
-		if !sleep(ctx, 10*time.Millisecond) {
+		if !sleep.For(ctx, 10*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/sleep"
 )
 
 const (
@@ -65,7 +66,7 @@ func supervise(ctx context.Context, file string, pause time.Duration, program st
 		if failures == toldFailure {
 			_ = report(err) // there is no other way to reach the user
 		}
-		if !sleep(ctx, pause) {
+		if !sleep.For(ctx, pause) {
 			return nil
 		}
 	}

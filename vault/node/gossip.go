@@ -16,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/durable"
+	"coffer/internal/sleep"
 	"coffer/vault/internal/friends"
 	"coffer/vault/protocol"
 )
@@ -82,7 +83,7 @@ func (n *Node) runGossip(ctx context.Context) {
 		case <-time.After(wait):
 		case <-n.wake:
 			// An exchange reads all pages, and a hostile friend can send gossip without end.
-			sleep(ctx, time.Duration(pages)*pollEvery)
+			sleep.For(ctx, time.Duration(pages)*pollEvery)
 		}
 	}
 }
