@@ -88,7 +88,10 @@ func (c *call) takeOver(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if c.Claim, err = max(greatest, n.of(c.Profile.Repository).Claim).next(); err != nil {
+
+	greatest = max(greatest, n.of(c.Profile.Repository).Claim)
+	c.Claim, err = greatest.next()
+	if err != nil {
 		return err
 	}
 

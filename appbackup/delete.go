@@ -122,7 +122,8 @@ func (b *Backup) Delete(ctx context.Context, id string) error {
 		}
 
 		// The user may have written down the result of NewKey before she has learned of the old backup.
-		if c.State == Off && c.Key != nil && c.Profile.Created.IsZero() {
+		hasUnusedKey := c.State == Off && c.Key != nil && c.Profile.Created.IsZero()
+		if hasUnusedKey {
 			return nil
 		}
 		return c.erase()
@@ -145,7 +146,9 @@ func (c *call) checkDeletable(ctx context.Context, repository seal.ID, inDrive b
 	if !inDrive && !n.has(repository) && !own && !nothingLeft {
 		return errOtherID
 	}
-	if inDrive && newest.Repository == repository && newest.Host != profileHost && newest.Host != "" {
+
+	ofComputer := newest.Host != profileHost && newest.Host != ""
+	if inDrive && newest.Repository == repository && ofComputer {
 		return fmt.Errorf("%w: these are the backups of the computer %q", ErrInput, newest.Host)
 	}
 

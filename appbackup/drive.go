@@ -300,7 +300,10 @@ func (b *driveBackend) Put(
 	if err := b.record(change{Object: stored}); err != nil {
 		return upstream.Info{}, err
 	}
-	return stored.info(), b.remove(ctx, slices.DeleteFunc(old, func(o Object) bool { return o.ID == stored.ID }))
+
+	// A drive that replaces objects gives the new one the ID of the old one.
+	replaced := slices.DeleteFunc(old, func(o Object) bool { return o.ID == stored.ID })
+	return stored.info(), b.remove(ctx, replaced)
 }
 
 // send stores a new object.

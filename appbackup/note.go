@@ -79,7 +79,7 @@ func (c *call) loadNote(ctx context.Context) (note, error) {
 	return n, nil
 }
 
-func (c *call) saveNote(ctx context.Context, n note) (err error) {
+func (c *call) saveNote(ctx context.Context, n note) error {
 	if c.config.Account == nil {
 		return nil
 	}
@@ -87,9 +87,11 @@ func (c *call) saveNote(ctx context.Context, n note) (err error) {
 	var text []byte
 	if len(n.Entries) > 0 {
 		n.Version = noteVersion
-		if text, err = json.Marshal(n); err != nil {
+		encoded, err := json.Marshal(n)
+		if err != nil {
 			return fmt.Errorf("encoding the note: %w", err)
 		}
+		text = encoded
 	}
 	if err := c.config.Account.Save(ctx, string(text)); err != nil {
 		return accountError("Save", err)

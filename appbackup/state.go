@@ -132,7 +132,8 @@ func (b *Backup) do(ctx context.Context, wanted State, work func(*call, context.
 		c := &call{Backup: b, state: s, stop: stop}
 		c.backend = newDriveBackend(b.config.Drive, filepath.Join(b.config.StateDir, recentFile), stop)
 		if s.Key != nil {
-			if c.key, err = seal.KeyFromBytes(s.Key); err != nil {
+			c.key, err = seal.KeyFromBytes(s.Key)
+			if err != nil {
 				return err
 			}
 		}

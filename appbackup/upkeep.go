@@ -113,7 +113,8 @@ func (c *call) clean(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if ids := c.expiredOfEarlierPhones(forgotten.Kept); len(ids) > 0 && owned >= earlierPhonesStay {
+	ids := c.expiredOfEarlierPhones(forgotten.Kept)
+	if len(ids) > 0 && owned >= earlierPhonesStay {
 		if _, err := c.repo.Forget(ctx, snapshot.ForgetOptions{IDs: ids}); err != nil {
 			return fmt.Errorf("forgetting the backups of earlier phones: %w", err)
 		}

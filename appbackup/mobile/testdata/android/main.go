@@ -20,7 +20,9 @@ import (
 const password = "lemon harbour quiet nine"
 
 func main() {
-	role, home, server := os.Args[1], os.Args[2], os.Args[3]
+	role := os.Args[1]
+	home := os.Args[2]
+	server := os.Args[3]
 	drive, err := mobile.Bucket(os.Args[4], os.Args[5], os.Args[6])
 	must(err)
 
