@@ -43,6 +43,55 @@ func Example() {
 	// moved: another phone has restored this backup
 }
 
+// An app chooses its screen by the code of an error. Here, the user mistypes the key that she has written down.
+func ExampleCode() {
+	ctx := context.Background()
+	dir, err := os.MkdirTemp("", "phone")
+	exitOn(err)
+	defer os.RemoveAll(dir)
+
+	phone := openPhone(dir, new(memoryDrive), new(notebook))
+	_, err = phone.NewKey(ctx)
+	exitOn(err)
+
+	err = phone.TurnOnWithKey(ctx, "1J54-NH85")
+	if code, ok := errors.AsType[appbackup.Code](err); ok {
+		fmt.Println(code)
+	}
+	// Output: input
+}
+
+// A user has lost both her phone and her key. She deletes the old backup, so that she can begin a new one.
+func ExampleBackup_Delete() {
+	ctx := context.Background()
+	drive := new(memoryDrive)
+	dir, err := os.MkdirTemp("", "phones")
+	exitOn(err)
+	defer os.RemoveAll(dir)
+
+	lost := openPhone(filepath.Join(dir, "lost"), drive, new(notebook))
+	lostKey, err := lost.NewKey(ctx)
+	exitOn(err)
+	exitOn(lost.TurnOnWithKey(ctx, lostKey))
+
+	next := openPhone(filepath.Join(dir, "new"), drive, new(notebook))
+	key, err := next.NewKey(ctx)
+	exitOn(err)
+	fmt.Println(next.TurnOnWithKey(ctx, key))
+
+	found, err := next.Find(ctx)
+	exitOn(err)
+	exitOn(next.Delete(ctx, found.ID))
+	exitOn(next.TurnOnWithKey(ctx, key))
+
+	status, err := next.Status()
+	exitOn(err)
+	fmt.Println(status.State)
+	// Output:
+	// exists: the drive has a backup
+	// on
+}
+
 func openPhone(stateDir string, drive appbackup.Drive, data appbackup.Data) *appbackup.Backup {
 	// A real app creates this key once, and keeps it in the Keystore or the Keychain.
 	deviceKey := make([]byte, 32)
