@@ -117,6 +117,7 @@ func parse(t *testing.T, lines []string) []Backup {
 				if err != nil {
 					t.Fatalf("%q: %v", line, err)
 				}
+
 				repo.files[s]["/"+name] = snapshot.Entry{Type: "file", ModTime: day(n).Add(-time.Minute), Changed: kept}
 			}
 		}

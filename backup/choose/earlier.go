@@ -23,6 +23,7 @@ func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 		return
 	}
 
+	// The loop goes back in time. next is the history of the machine after b, and seen is its last compared backup.
 	next := p.Backup.History
 	seen := p.Backup.Seen
 	for _, b := range c.all {
@@ -79,10 +80,11 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 	if errors.Is(err, snapshot.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
 		return
 	}
-	var paths []string
-	if err == nil {
-		paths, err = keptPaths(ctx, then)
+	if err != nil {
+		c.gaps = append(c.gaps, Unreadable(last, err))
+		return
 	}
+	paths, err := keptPaths(ctx, then)
 	if err != nil {
 		c.gaps = append(c.gaps, Unreadable(last, err))
 		return
@@ -181,8 +183,9 @@ func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, 
 	files := 0
 	for path, version := range theirs.files {
 		own, has := ours.files[path]
-		ahead := (has && version.modified.Sub(own.modified) > coarseTime) || (!has && (isLater || ours.neverSaved(path)))
-		if ahead && c.expectsFile(p, path, version.size) {
+		newer := has && version.modified.Sub(own.modified) > coarseTime
+		missing := !has && (isLater || ours.neverSaved(path))
+		if (newer || missing) && c.expectsFile(p, path, version.size) {
 			files++
 		}
 	}

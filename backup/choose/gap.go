@@ -61,6 +61,29 @@ func Unreadable(b Backup, err error) Gap {
 	return newGap(kind, "The backup of %s from %s cannot be read: %v.", b.Source, human.When(b.Time, time.Now()), err)
 }
 
+// findGaps returns all gaps of a choice, each once. The first of parts has the requested path.
+func (c *chooser) findGaps(ctx context.Context, parts []Part) (gaps []Gap) {
+	for _, p := range parts {
+		c.noteUnfinished(ctx, p)
+	}
+	if !c.onlyNamed {
+		c.noteUnsaved(ctx, parts[0])
+		for _, p := range parts {
+			c.noteNewer(ctx, p)
+			c.noteUnseen(ctx, p)
+			c.noteKept(ctx, p)
+		}
+	}
+
+	// A backup that cannot be read may have failed for several parts.
+	for _, g := range c.gaps {
+		if !slices.Contains(gaps, g) {
+			gaps = append(gaps, g)
+		}
+	}
+	return gaps
+}
+
 // unfinished reports whether b is a checkpoint that continues no complete backup, and therefore lacks old files, too.
 func (c *chooser) unfinished(b Backup) bool {
 	return b.Incomplete && !slices.ContainsFunc(c.all, func(earlier Backup) bool {
@@ -150,6 +173,7 @@ func Missing(backups []Backup) []string {
 	return unsaved(newestFirst(backups, time.Time{})[0], backups)
 }
 
+// unsaved returns the sources that newest lists, and that none of backups has saved.
 func unsaved(newest Backup, backups []Backup) []string {
 	return slices.DeleteFunc(slices.Clone(newest.Sources), func(source string) bool {
 		return slices.ContainsFunc(backups, func(b Backup) bool { return b.Source == source })
@@ -165,6 +189,7 @@ func (c *chooser) noteNewer(ctx context.Context, p Part) {
 	}
 	compared := make(map[series]bool)
 	finished := make(map[string]bool)
+
 	for _, b := range c.all {
 		if !b.after(p.Backup) {
 			break
