@@ -41,63 +41,63 @@ type sourceState struct {
 	List    list          `cbor:"7,keyasint"`
 }
 
-// absorb updates r with snapshots of its source.
-func (r *sourceState) absorb(all []*snapshot.Snapshot) {
+// absorb updates state with snapshots of its source.
+func (state *sourceState) absorb(all []*snapshot.Snapshot) {
 	for _, s := range all {
-		if !s.Pin.IsZero() && !s.Incomplete && s.Order().After(r.Pinned) {
-			r.Pinned = s.Order()
+		if !s.Pin.IsZero() && !s.Incomplete && s.Order().After(state.Pinned) {
+			state.Pinned = s.Order()
 		}
 	}
 
 	loss, in := snapshot.LastLoss(all)
-	if loss.To.After(r.Loss.To) {
-		r.Loss = loss
-		r.Dir = ""
-		r.Ahead = in.Order().Sub(in.Time)
+	if loss.To.After(state.Loss.To) {
+		state.Loss = loss
+		state.Dir = ""
+		state.Ahead = in.Order().Sub(in.Time)
 	}
-	r.includeEarlier(all)
+	state.includeEarlier(all)
 }
 
 // includeEarlier widens a loss of absent files by the open losses that end inside it. A new machine may have opened it
 // before it saw the target at which the old machine had reported ransomware.
-func (r *sourceState) includeEarlier(all []*snapshot.Snapshot) {
-	if !r.Loss.Open() || !r.Loss.Absent {
+func (state *sourceState) includeEarlier(all []*snapshot.Snapshot) {
+	if !state.Loss.Open() || !state.Loss.Absent {
 		return
 	}
 
-	from := r.Loss.From
+	from := state.Loss.From
 	for _, s := range all {
-		endsInside := s.Loss.To.After(from) && s.Loss.To.Before(r.Loss.To)
+		endsInside := s.Loss.To.After(from) && s.Loss.To.Before(state.Loss.To)
 		closes := func(o *snapshot.Snapshot) bool { return !o.Loss.Open() && o.Loss.From.Equal(s.Loss.From) }
 		if !s.Loss.Open() || !endsInside || slices.ContainsFunc(all, closes) {
 			continue
 		}
 
-		r.Loss.Garbled = r.Loss.Garbled || s.Loss.Garbled
-		if s.Loss.From.Before(r.Loss.From) {
-			r.Loss.From = s.Loss.From
+		state.Loss.Garbled = state.Loss.Garbled || s.Loss.Garbled
+		if s.Loss.From.Before(state.Loss.From) {
+			state.Loss.From = s.Loss.From
 		}
 	}
 }
 
-// merge returns r with the newer parts of other. Backups to several targets may run at the same time.
-func (r sourceState) merge(other sourceState) sourceState {
-	if other.Last != nil && (r.Last == nil || other.Last.Order.After(r.Last.Order)) {
-		r.Last = other.Last
-		r.List = other.List
+// merge returns state with the newer parts of other. Backups to several targets may run at the same time.
+func (state sourceState) merge(other sourceState) sourceState {
+	if other.Last != nil && (state.Last == nil || other.Last.Order.After(state.Last.Order)) {
+		state.Last = other.Last
+		state.List = other.List
 	}
-	if other.Loss.To.After(r.Loss.To) {
-		r.Loss = other.Loss
-		r.Dir = other.Dir
+	if other.Loss.To.After(state.Loss.To) {
+		state.Loss = other.Loss
+		state.Dir = other.Dir
 	}
-	if other.Pinned.After(r.Pinned) {
-		r.Pinned = other.Pinned
+	if other.Pinned.After(state.Pinned) {
+		state.Pinned = other.Pinned
 	}
-	return r
+	return state
 }
 
-func (r sourceState) notice(source string) Notice {
-	return Notice{Loss: r.Loss, Source: source, Dir: r.Dir, Ahead: r.Ahead}
+func (state sourceState) notice(source string) Notice {
+	return Notice{Loss: state.Loss, Source: source, Dir: state.Dir, Ahead: state.Ahead}
 }
 
 // summary describes the newest complete backup at any target. It has no settings, because they contain secrets.
@@ -130,31 +130,31 @@ func (s *summary) snapshot(history string) *snapshot.Snapshot {
 // Notice returns the last loss of a source. history is the one of this machine. If the source has no state, Notice
 // calls known for the snapshots of the source at all targets.
 func (c *Cache) Notice(history, source string, known func() []*snapshot.Snapshot) Notice {
-	r, ok := c.load(history, source)
+	state, ok := c.load(history, source)
 	if ok {
-		return r.notice(source)
+		return state.notice(source)
 	}
 
-	r.absorb(known())
+	state.absorb(known())
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	current, _, _ := c.read(history, source)
-	r = current.merge(r)
-	c.remember(source, r)
-	return r.notice(source)
+	state = current.merge(state)
+	c.remember(source, state)
+	return state.notice(source)
 }
 
 // Pins returns a pin for the open loss of a source, and for the last backups that had the files in its list. now is the
 // time of the clock.
 func (c *Cache) Pins(history, source string, now time.Time) (pins []snapshot.Pin) {
-	r, _ := c.load(history, source)
-	if r.Loss.Open() {
-		pins = append(pins, snapshot.Pin{Source: source, From: r.Loss.From, To: r.Loss.To})
+	state, _ := c.load(history, source)
+	if state.Loss.Open() {
+		pins = append(pins, snapshot.Pin{Source: source, From: state.Loss.From, To: state.Loss.To})
 	}
 
-	for _, i := range r.List {
+	for _, i := range state.List {
 		pin := snapshot.Pin{Source: source, From: i.Had, To: i.Had}
-		if !i.expired(now.Add(r.Ahead)) && !slices.Contains(pins, pin) {
+		if !i.expired(now.Add(state.Ahead)) && !slices.Contains(pins, pin) {
 			pins = append(pins, pin)
 		}
 	}
@@ -165,12 +165,12 @@ func (c *Cache) Pins(history, source string, now time.Time) (pins []snapshot.Pin
 func (c *Cache) load(history, source string) (sourceState, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r, _, ok := c.read(history, source)
-	return r, ok
+	state, _, ok := c.read(history, source)
+	return state, ok
 }
 
 // read is like load, and also returns the content of the file. The caller holds mu.
-func (c *Cache) read(history, source string) (r sourceState, raw []byte, ok bool) {
+func (c *Cache) read(history, source string) (state sourceState, raw []byte, ok bool) {
 	var saved sourceState
 	inFile := false
 	if c.Dir != "" {
@@ -178,14 +178,14 @@ func (c *Cache) read(history, source string) (r sourceState, raw []byte, ok bool
 		inFile = store.Decoding.Unmarshal(raw, &saved) == nil && saved.History == history
 	}
 
-	r, inMemory := c.unsaved[source]
+	state, inMemory := c.unsaved[source]
 	switch {
-	case inMemory && r.History == history:
-		r.List = slices.Clone(r.List)
+	case inMemory && state.History == history:
+		state.List = slices.Clone(state.List)
 		if inFile {
-			r = saved.merge(r)
+			state = saved.merge(state)
 		}
-		return r, raw, true
+		return state, raw, true
 	case inFile:
 		return saved, raw, true
 	}
@@ -193,25 +193,25 @@ func (c *Cache) read(history, source string) (r sourceState, raw []byte, ok bool
 }
 
 // remember keeps a state in memory. The caller holds mu.
-func (c *Cache) remember(source string, r sourceState) {
+func (c *Cache) remember(source string, state sourceState) {
 	if c.unsaved == nil {
 		c.unsaved = make(map[string]sourceState)
 	}
-	c.unsaved[source] = r
+	c.unsaved[source] = state
 }
 
-// update merges r into the state of a source. After an error, the result lasts until the process ends.
-func (c *Cache) update(source string, r sourceState) error {
+// update merges state into the state of a source. After an error, the result lasts until the process ends.
+func (c *Cache) update(source string, state sourceState) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	current, before, _ := c.read(r.History, source)
-	r = r.merge(current)
-	c.remember(source, r)
+	current, before, _ := c.read(state.History, source)
+	state = state.merge(current)
+	c.remember(source, state)
 	if c.Dir == "" {
 		return nil
 	}
 
-	if err := c.write(source, r, before); err != nil {
+	if err := c.write(source, state, before); err != nil {
 		return fmt.Errorf("writing the list of gone files: %w", err)
 	}
 	delete(c.unsaved, source)
@@ -220,8 +220,8 @@ func (c *Cache) update(source string, r sourceState) error {
 
 // write replaces the file of a source, unless its content would stay before. The file is not synced: if a power cut
 // damages it, it counts as lost.
-func (c *Cache) write(source string, r sourceState, before []byte) error {
-	raw, err := store.Encoding.Marshal(r)
+func (c *Cache) write(source string, state sourceState, before []byte) error {
+	raw, err := store.Encoding.Marshal(state)
 	if err != nil || bytes.Equal(raw, before) {
 		return err
 	}

@@ -200,8 +200,14 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 // compare updates the list with the files that old has lost. It reports whether it could read all directories.
 // Otherwise, the difference of the totals counts as gone.
 func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
-	c := &comparison{old: old, fresh: j.now, inherited: inherited, onlyCounted: true, mountsMayGo: j.watch.options.MountsMayGo}
-	c.known = &j.watch.scanned
+	c := &comparison{
+		old:         old,
+		fresh:       j.now,
+		inherited:   inherited,
+		onlyCounted: true,
+		mountsMayGo: j.watch.options.MountsMayGo,
+		known:       &j.watch.scanned,
+	}
 	if hidden := j.watch.options.Hidden; hidden != nil && !inherited {
 		c.hidden = func(dir string, before, _ *tree.Entry) bool { return hidden(dir, before, old.Time) }
 	}
@@ -376,22 +382,22 @@ func (j *Judgment) Commit(published bool) {
 	}
 
 	s := j.now.Snapshot
-	r := j.state
+	state := j.state
 	switch {
 	case s.Incomplete || j.overtaken():
 		// The complete snapshot of a checkpoint's run is compared with the same backup again, so the list must stay.
-		r.Last = nil
-		r.List = nil
+		state.Last = nil
+		state.List = nil
 	case published:
-		r.Last = summaryOf(j.now)
+		state.Last = summaryOf(j.now)
 		if !s.Pin.IsZero() {
-			r.Pinned = s.Order().UTC()
+			state.Pinned = s.Order().UTC()
 		}
-	case r.Last == nil && j.previous.Snapshot != nil:
-		r.Last = summaryOf(j.previous)
+	case state.Last == nil && j.previous.Snapshot != nil:
+		state.Last = summaryOf(j.previous)
 	}
 
-	if err := j.watch.options.Cache.update(s.Source, r); err != nil {
+	if err := j.watch.options.Cache.update(s.Source, state); err != nil {
 		j.watch.repo.Log.Warn("small losses are added up only until this process ends", zap.Error(err))
 	}
 	for _, inherited := range j.reconciled {

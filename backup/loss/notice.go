@@ -23,9 +23,9 @@ type Notice struct {
 
 // NoticeOf returns the last loss in the snapshots of one source and one machine.
 func NoticeOf(source string, all []*snapshot.Snapshot) Notice {
-	var r sourceState
-	r.absorb(all)
-	return r.notice(source)
+	var state sourceState
+	state.absorb(all)
+	return state.notice(source)
 }
 
 // About returns a notice that counts only the files in found.

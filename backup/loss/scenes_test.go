@@ -74,6 +74,7 @@ func TestScenes(t *testing.T) {
 			m.write(name+".gz", "\x1f\x8b\x08"+m.noise(300))
 			m.remove(name)
 		})},
+
 		{name: "delete an album", want: deletion, step: remove("files/Photos/2024")},
 		{name: "delete an album in steps", want: deletion, steps: 8, step: func(m *machine, n int) { each(album, 7*n, 7*n+7, m.remove) }},
 		{name: "delete 49 photos", want: nothing, step: func(m *machine, _ int) { each(album, 0, 49, m.remove) }},
@@ -97,6 +98,7 @@ func TestScenes(t *testing.T) {
 			m.write(name, m.noise(int(before.Size())))
 			m.check(os.Chtimes(m.path(name), time.Time{}, before.ModTime()))
 		})},
+
 		{name: "encrypt with random names", want: ransomware, step: all(letters, func(m *machine, name string) {
 			m.encrypt(fmt.Sprintf("files/Documents/%x", m.random.Uint64()))
 			m.remove(name)

@@ -34,6 +34,7 @@ func TestApplyReadOnly(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		if err := d.Apply(name, e); err != nil {
 			t.Error(err)
 		}
@@ -44,6 +45,7 @@ func TestApplyReadOnly(t *testing.T) {
 		if err := d.Details(name, &got); err != nil || len(got.Xattrs) != 2 {
 			t.Errorf("%s has %v, %v", path, got.Xattrs, err)
 		}
+
 		e.Xattrs, got.Xattrs = nil, nil
 		if err := d.Apply(name, e); err != nil {
 			t.Error(err)

@@ -52,6 +52,7 @@ func TestSaveAndKill(t *testing.T) {
 						f.write(map[string]string{"doc.new": "the edit"})
 						saved = os.Rename(filepath.Join(f.dir, "doc.new"), filepath.Join(f.dir, "doc")) == nil
 					}
+
 					steps++
 					if steps == kill+1 {
 						close(ended)
@@ -62,6 +63,7 @@ func TestSaveAndKill(t *testing.T) {
 					if _, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir, Record: f.record}); err != nil {
 						t.Error(err)
 					}
+
 					_, _ = Undo(f.record) // fails after some edits
 					close(ended)
 				}()
@@ -74,6 +76,7 @@ func TestSaveAndKill(t *testing.T) {
 				if saved {
 					ok = slices.Contains(slices.Collect(maps.Values(got)), "the edit") && got["doc"] != ""
 				}
+
 				if !ok || steps > never {
 					t.Fatal(disk, before, "save at", save, "kill at", kill, "of", steps, got, rep.Failed)
 				}

@@ -162,6 +162,7 @@ func TestUndoCommand(t *testing.T) {
 	for _, name := range []string{"dir/same", "dir"} {
 		must(t, os.Chtimes(filepath.Join(f.dir, name), then, then))
 	}
+
 	for _, step := range []struct {
 		path, command string
 		more          bool
@@ -172,6 +173,7 @@ func TestUndoCommand(t *testing.T) {
 			o.More = step.more
 		})
 	}
+
 	if info, err := os.Stat(filepath.Join(f.dir, "dir/same")); err != nil || info.Mode() != 0o644 || info.ModTime().Equal(then) {
 		t.Errorf("restored: %+v, %v", info, err)
 	}

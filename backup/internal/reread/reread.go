@@ -85,8 +85,8 @@ type State struct {
 	// Unsaved contains the files of Found whose scan has not finished. The next scan reads them.
 	Unsaved map[string]bool `json:"unsaved,omitempty"`
 
-	// Stops counts the scans in a row that read files again, and did not finish. One stop is common, because the service
-	// moves a backup that takes some seconds to its place for long backups.
+	// Stops counts the scans in a row that read files again, and did not finish. One stop is common, because the
+	// service moves a backup that takes some seconds to its place for long backups.
 	Stops int `json:"stops,omitempty"`
 }
 
