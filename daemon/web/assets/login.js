@@ -5,6 +5,9 @@ function signIn() {
   const token = location.hash.slice(1);
   if (!token) return;
 
+  // A busy computer shows this page for seconds, and the user has nothing to do.
+  document.getElementById("advice").textContent = "One moment, please.";
+
   // The token must not stay in the history.
   history.replaceState(null, "", "/login");
   const form = document.querySelector("form");
