@@ -156,7 +156,7 @@ func (l *laptop) makesSheetsForHeirs() {
 	l.t.Helper()
 	l.clicks("Settings")
 	l.clicks("Sheets for your family")
-	l.sees("Who gets a sheet?")
+	l.sees("Name three people")
 	l.types("Alice", "Anna, 555 0101", "Ben, 555 0102", "Cleo, 555 0103", "in my desk")
 	l.clicks("Continue")
 	l.clicks("Print here")
