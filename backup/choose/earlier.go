@@ -36,7 +36,7 @@ func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 
 		// Another target may have a backup with the same files.
 		isSeen := func(o Backup) bool { return !o.Order().After(seen) && o.Root.Subtree == b.Root.Subtree }
-		if !slices.ContainsFunc(c.all, isSeen) {
+		if !slices.ContainsFunc(c.all, isSeen) && !c.isComparedCheckpoint(b) {
 			c.noteAhead(ctx, p, b, p.Path, true)
 		}
 		if !b.Incomplete {
@@ -45,6 +45,16 @@ func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 			seen = b.Seen
 		}
 	}
+}
+
+// isComparedCheckpoint reports whether b is a checkpoint that a later machine has compared with its files. A machine
+// does this in its first complete backup to the repository of b.
+func (c *chooser) isComparedCheckpoint(b Backup) bool {
+	hasCompared := func(o Backup) bool {
+		isLaterMachine := o.History != b.History && o.after(b)
+		return o.Repo == b.Repo && o.Source == b.Source && isLaterMachine && !o.Incomplete && o.Origin == ""
+	}
+	return b.Incomplete && slices.ContainsFunc(c.all, hasCompared)
 }
 
 // noteKept adds a gap if the backup of p could not read a path, and another repository has a later state of it.

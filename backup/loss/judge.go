@@ -86,16 +86,17 @@ func (j *Judgment) Judge(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// seen returns the order of the last backup of an earlier history whose files this machine has had, or has missed.
+// seen returns the order of the last complete backup of an earlier history whose files this machine has had, or has
+// missed.
 func (j *Judgment) seen() time.Time {
 	seen := j.w.repo.Settled(j.now.Source)
 	for _, b := range j.known {
-		if j.foreign(b) && !j.inherited(b) && b.Order().After(seen) {
+		if !b.Incomplete && j.foreign(b) && !j.inherited(b) && b.Order().After(seen) {
 			seen = b.Order()
 		}
 	}
 	for _, s := range j.settled {
-		if s.Order().After(seen) {
+		if !s.Incomplete && s.Order().After(seen) {
 			seen = s.Order()
 		}
 	}
@@ -176,14 +177,13 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 		if !j.foreign(b) || (b.Incomplete && hasCheckpoint) {
 			continue
 		}
-		if !j.inherited(b) {
-			return
-		}
 
-		// An unreadable backup at another target is compared again when that target has its turn.
-		readable := j.compare(ctx, b, true)
-		if readable || isHere {
-			j.settled = append(j.settled, b.Snapshot)
+		if j.inherited(b) {
+			// An unreadable backup at another target is compared again when that target has its turn.
+			readable := j.compare(ctx, b, true)
+			if readable || isHere {
+				j.settled = append(j.settled, b.Snapshot)
+			}
 		}
 		if !b.Incomplete {
 			return
