@@ -90,16 +90,17 @@ func (j *Judgment) Judge(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// seen returns the order of the last backup of an earlier history whose files this machine has had, or has missed.
+// seen returns the order of the last complete backup of an earlier history whose files this machine has had, or has
+// missed.
 func (j *Judgment) seen() time.Time {
 	seen := j.watch.repo.Reconciled(j.now.Source)
 	for _, b := range j.known {
-		if j.fromEarlierMachine(b) && !j.inherited(b) && b.Order().After(seen) {
+		if !b.Incomplete && j.fromEarlierMachine(b) && !j.inherited(b) && b.Order().After(seen) {
 			seen = b.Order()
 		}
 	}
 	for _, s := range j.reconciled {
-		if s.Order().After(seen) {
+		if !s.Incomplete && s.Order().After(seen) {
 			seen = s.Order()
 		}
 	}
@@ -181,14 +182,13 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 		if !j.fromEarlierMachine(b) || (b.Incomplete && hasCheckpoint) {
 			continue
 		}
-		if !j.inherited(b) {
-			return
-		}
 
-		// An unreadable backup at another target is compared again when that target has its turn.
-		readable := j.compare(ctx, b, true)
-		if readable || isHere {
-			j.reconciled = append(j.reconciled, b.Snapshot)
+		if j.inherited(b) {
+			// An unreadable backup at another target is compared again when that target has its turn.
+			readable := j.compare(ctx, b, true)
+			if readable || isHere {
+				j.reconciled = append(j.reconciled, b.Snapshot)
+			}
 		}
 		if !b.Incomplete {
 			return
