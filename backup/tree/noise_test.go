@@ -41,7 +41,7 @@ func TestKnownSignatureIsNoNoise(t *testing.T) {
 }
 
 func TestOrdinaryFilesAreNoNoise(t *testing.T) {
-	source, err := os.ReadFile("walk.go")
+	source, err := os.ReadFile("tree.go")
 	if err != nil {
 		t.Fatal(err)
 	}
