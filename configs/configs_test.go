@@ -63,7 +63,7 @@ func TestExampleDefaults(t *testing.T) {
 }
 
 var (
-	header = regexp.MustCompile(`^\[+([a-z_.]+)\]+$`)
+	header = regexp.MustCompile(`^\[+([a-z0-9_.]+)\]+$`)
 	key    = regexp.MustCompile(`^#?([a-z_]+) = `)
 )
 
