@@ -157,8 +157,8 @@ func (t *Target) NeedsNewBackups() bool {
 	return !t.HasNewestKey() && s.Using != none && !s.NoRoom
 }
 
-// ResolveEndpointKeys returns the keys of the S3 endpoint. It keeps the key with which it began, until its objects are moved.
-// Only the first call asks the target.
+// ResolveEndpointKeys returns the keys of the S3 endpoint. It keeps the key with which it began, until its objects are
+// moved. Only the first call asks the target.
 func (t *Target) ResolveEndpointKeys(ctx context.Context) (*seal.Keys, error) {
 	id, err := t.id(ctx)
 	if err != nil {
@@ -219,8 +219,8 @@ func (t *Target) claimedRepository(ctx context.Context, id seal.ID) (seal.ID, er
 	return none, nil
 }
 
-// EndpointKeys is like [Target.ResolveEndpointKeys], but sends no request. The error is [upstream.ErrUnavailable] if a request
-// is necessary.
+// EndpointKeys is like [Target.ResolveEndpointKeys], but sends no request. The error is [upstream.ErrUnavailable] if a
+// request is necessary.
 func (t *Target) EndpointKeys() (*seal.Keys, error) {
 	if keys := t.keysOf(t.State().Endpoint); keys != nil {
 		return keys, nil

@@ -41,7 +41,8 @@ func readListing(q url.Values, limit, marker string) (listing, error) {
 		return listing{}, err
 	}
 
-	query := index.Query{Prefix: q.Get("prefix"), Delimiter: q.Get("delimiter"), After: after, Max: min(count, maxListed)}
+	count = min(count, maxListed)
+	query := index.Query{Prefix: q.Get("prefix"), Delimiter: q.Get("delimiter"), After: after, Max: count}
 	return listing{Query: query, encoding: encoding, encode: encode}, nil
 }
 

@@ -210,7 +210,8 @@ func sumParts(u *index.Upload, parts []index.Part, expected http.Header) (sum se
 		want := expected.Get(a.Key())
 		matches := a == algorithm && strings.TrimSuffix(want, count) == sum.Value
 		if want != "" && !matches {
-			return sum, s3.ErrBadDigest.WithMessage("The %s you specified did not match the calculated %s.", a, algorithm)
+			return sum, s3.ErrBadDigest.WithMessage(
+				"The %s you specified did not match the calculated %s.", a, algorithm)
 		}
 	}
 

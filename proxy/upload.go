@@ -55,7 +55,8 @@ func uploadChecksum(h http.Header) (algorithm, kind string, err error) {
 	possible := (kind == s3.FullObject && chosen.CanMergeCRC()) || (kind == s3.Composite && chosen.CanComposite())
 	if !possible {
 		return "", "", s3.ErrInvalidRequest.WithMessage(
-			"The %s checksum type cannot be used with the %s checksum algorithm.", kind, strings.ToLower(chosen.String()))
+			"The %s checksum type cannot be used with the %s checksum algorithm.",
+			kind, strings.ToLower(chosen.String()))
 	}
 	return chosen.String(), kind, nil
 }

@@ -17,7 +17,8 @@ import (
 // lookEvery is the interval at which the files are checked for changes.
 const lookEvery = 5 * time.Second
 
-// watchSettings reloads on each SIGHUP, and when the settings file, the keys or the S3 endpoint's certificate have changed.
+// watchSettings reloads on each SIGHUP, and when the settings file, the keys or the S3 endpoint's certificate have
+// changed.
 func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error {
 	interval := lookEvery
 	if e, simulated := env.As[Env](); simulated {

@@ -152,7 +152,7 @@ func TestDeletedStaysDeleted(t *testing.T) {
 	}
 }
 
-// An older index learns what was written since. It also learns of deletions if another epoch came in between.
+// An older index imports what was written since. It also imports deletions if another epoch came in between.
 func TestOlderIndex(t *testing.T) {
 	for first, want := range map[uint64]string{1: "again changed deleted new, lost: deleted", 3: "again changed new, lost:"} {
 		newer := t.TempDir() // first, so that it is removed after the store is closed

@@ -29,8 +29,9 @@ type epochGuard struct {
 	asking singleflight.Group
 }
 
-// inEpoch calls do, and cancels its context when another endpoint takes over the backend. The other endpoint waits before
-// it writes. So a long request, such as the copy of a large object, cannot replace what the other endpoint has stored.
+// inEpoch calls do, and cancels its context when another endpoint takes over the backend. The other endpoint waits
+// before it writes. So a long request, such as the copy of a large object, cannot replace what the other endpoint has
+// stored.
 func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) error {
 	if s.epoch.ask == nil {
 		return do(ctx)

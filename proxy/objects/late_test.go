@@ -195,7 +195,7 @@ func TestLateDeletionAndSettings(t *testing.T) {
 	}
 }
 
-// A client repeats the completion of an upload, and just then the index learns that the first attempt has arrived. Both
+// A client repeats the completion of an upload, and just then the index finds that the first attempt has arrived. Both
 // attempts have the same file, which must stay.
 func TestLateCompletion(t *testing.T) {
 	s, backend := newTardyStore(t)
@@ -216,7 +216,7 @@ func TestLateCompletion(t *testing.T) {
 	arrive := backend.delay(t, complete)
 	arrive()
 
-	// With Absent, the write itself learns the file, at the moment when a comparison could do so.
+	// With Absent, the write itself adopts the file, at the moment when a comparison could do so.
 	w.Absent = true
 	s.must(complete())
 	if got := s.get("key"); string(got) != "part" {

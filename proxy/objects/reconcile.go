@@ -37,8 +37,8 @@ type survey struct {
 	unreadable []file        // files that do not open, except that of known
 }
 
-// reconcile compares one version in the index with its file, and with the given files of its location. It is the only way
-// by which the index imports facts from the backend:
+// reconcile compares one version in the index with its file, and with the given files of its location. It is the only
+// way by which the index imports facts from the backend:
 //
 //   - It adopts a file that opens with the key and is newer than what the index knows, also than a deletion.
 //   - It drops a version without a file only if an endpoint may have deleted it.
@@ -139,8 +139,8 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 	return found, nil
 }
 
-// reconcileUnreadable decides about a file that does not open. If it may be the newest write of another endpoint, it becomes
-// a lost version. Otherwise, it is foreign.
+// reconcileUnreadable decides about a file that does not open. If it may be the newest write of another endpoint, it
+// becomes a lost version. Otherwise, it is foreign.
 func (s *Store) reconcileUnreadable(at location, found *survey, f file, how reconcileOptions) error {
 	// Nothing authenticates the generation in the name. So it must not displace a row, or exceed the current epoch.
 	rival, err := s.ix.Object(at.bucket, at.key, f.generation)

@@ -64,9 +64,10 @@ type Config struct {
 	Epoch   Epoch // nil: nobody else writes to the backend
 }
 
-// Epoch returns the number of the current epoch. During an epoch, only this endpoint writes to the backend. Each epoch has a
-// higher number than all before it. No other endpoint has written since the epoch first. If another endpoint writes now,
-// Epoch returns an error. Two endpoints would replace each other's objects, because neither index has those of the other.
+// Epoch returns the number of the current epoch. During an epoch, only this endpoint writes to the backend. Each epoch
+// has a higher number than all before it. No other endpoint has written since the epoch first. If another endpoint
+// writes now, Epoch returns an error. Two endpoints would replace each other's objects, because neither index has those
+// of the other.
 type Epoch func(ctx context.Context) (first, number uint64, err error)
 
 // Store is the encrypted object store.

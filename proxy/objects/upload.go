@@ -63,7 +63,9 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 	}
 
 	now := time.Now()
-	u := &index.Upload{ID: newUploadID(now, o.ID), Started: now.UnixNano(), Object: *o, Algorithm: algorithm, Type: kind}
+	u := &index.Upload{
+		ID: newUploadID(now, o.ID), Started: now.UnixNano(), Object: *o, Algorithm: algorithm, Type: kind,
+	}
 	u.BackendID, err = s.backend.StartMultipart(ctx, at.file(o.Envelope), options)
 	if err != nil {
 		return nil, err

@@ -126,8 +126,8 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 
 // write creates the file with a generation, or deletes the files of a location if the generation is 0. It records the
 // intent and calls do. Then it calls keep, which adds the result to a change of the index, and commits this change.
-// The caller holds the lock of the key and has called resolve. Once do has returned nil, the result is committed even if
-// the client is gone.
+// The caller holds the lock of the key and has called resolve. Once do has returned nil, the result is committed even
+// if the client is gone.
 func (s *Store) write(
 	ctx context.Context, at location, generation uint64, do storageFunc, keep func(*index.Change),
 ) error {

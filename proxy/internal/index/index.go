@@ -34,8 +34,8 @@ const (
 )
 
 var (
-	// ErrDamaged means that the disk, or someone with access to it, changed the index. After [Index.Close], Open creates
-	// a new index.
+	// ErrDamaged means that the disk, or someone with access to it, changed the index. After [Index.Close], Open
+	// creates a new index.
 	ErrDamaged = errors.New("the endpoint's index is damaged")
 
 	// ErrNoBucket means that there is no bucket of that name.
