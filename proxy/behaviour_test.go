@@ -151,7 +151,9 @@ func TestMultipart(t *testing.T) {
 		etags[number] = a.header.Get("Etag")
 	}
 	five := 5 << 20
-	first, second, last := randomBytes(1, five), randomBytes(2, five+777), randomBytes(3, 1234)
+	first := randomBytes(1, five)
+	second := randomBytes(2, five+777)
+	last := randomBytes(3, 1234)
 	putPart(10000, last)
 	putPart(7, second)
 	putPart(2, randomBytes(9, five+5))
@@ -372,7 +374,8 @@ func TestCopy(t *testing.T) {
 	check := func(when string) {
 		for path, want := range map[string][2]string{"kept": {"X-Amz-Meta-A", "1"}, "other": {"X-Amz-Meta-B", "2"}, "from": {"X-Amz-Meta-C", "3"}, "long": {"X-Amz-Meta-L", long}} {
 			a := w.get("/bucket/" + path)
-			if !bytes.Equal(a.body, data) || a.header.Get(want[0]) != want[1] || path != "kept" && a.header.Get("X-Amz-Meta-A") != "" {
+			staleMeta := path != "kept" && a.header.Get("X-Amz-Meta-A") != ""
+			if !bytes.Equal(a.body, data) || a.header.Get(want[0]) != want[1] || staleMeta {
 				t.Errorf("%s: %s: %d bytes, %v", when, path, len(a.body), a.header)
 			}
 		}

@@ -87,7 +87,7 @@ func (c *coreRun) line(line string) {
 		}
 	}
 	a := c.w.do(request)
-	if strconv.Itoa(a.status) != m[5] || m[6] != "" && a.code() != m[6] {
+	if strconv.Itoa(a.status) != m[5] || (m[6] != "" && a.code() != m[6]) {
 		c.w.t.Errorf("%s: %d %s", line, a.status, a.body[:min(500, len(a.body))])
 	}
 	for condition := range strings.SplitSeq(m[7], " & ") {
@@ -208,8 +208,10 @@ func (l coreList) check(w *wire, bucket string) {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		if (out.Delimiter != nil) != (asked.Get("delimiter") != "") || asked.Has("prefix") && (out.Prefix == nil || *out.Prefix != asked.Get("prefix")) ||
-			!asked.Has("max-keys") && out.MaxKeys != 1000 {
+		wrongDelimiter := (out.Delimiter != nil) != (asked.Get("delimiter") != "")
+		wrongPrefix := asked.Has("prefix") && (out.Prefix == nil || *out.Prefix != asked.Get("prefix"))
+		wrongLimit := !asked.Has("max-keys") && out.MaxKeys != 1000
+		if wrongDelimiter || wrongPrefix || wrongLimit {
 			w.t.Errorf("%s: what was asked for: %s", query, a.body)
 		}
 	}
@@ -384,7 +386,7 @@ func TestCoreHeaders(t *testing.T) {
 		r := w.request(call{method: "PUT", path: "/bucket/foo", body: []byte("bar")})
 		w.sign(r)
 		tt.bend(r)
-		if a := w.send(r); a.status != tt.status || tt.code != "" && a.code() != tt.code {
+		if a := w.send(r); a.status != tt.status || (tt.code != "" && a.code() != tt.code) {
 			t.Errorf("%s: %d %s", name, a.status, a.body)
 		}
 	}

@@ -127,12 +127,14 @@ func TestKilledStartingUpload(t *testing.T) {
 		}
 		store.Tidy(t.Context())
 	}
-	if tidy(); upstreams() != 1 {
+	tidy()
+	if upstreams() != 1 {
 		t.Fatalf("%d uploads upstream, want the one that was begun", upstreams())
 	}
 	g.config.Backend = aged{g.config.Backend}
 	g.restart()
-	if tidy(); upstreams() != 0 {
+	tidy()
+	if upstreams() != 0 {
 		t.Error("it is still there")
 	}
 }

@@ -48,8 +48,10 @@ func TestLateAnswers(t *testing.T) {
 			}
 			var got struct{ XMLName xml.Name }
 			err := xml.Unmarshal(a.body, &got)
-			if want := tt.root; err != nil || broken == nil && got.XMLName.Local != want || broken != nil && a.code() != "InternalError" {
-				t.Errorf("%s, with the error %v: %v in\n%s", want, broken, err, a.body)
+			wrongResult := broken == nil && got.XMLName.Local != tt.root
+			wrongError := broken != nil && a.code() != "InternalError"
+			if err != nil || wrongResult || wrongError {
+				t.Errorf("%s, with the error %v: %v in\n%s", tt.root, broken, err, a.body)
 			}
 			if broken != nil || tt.root == "CopyPartResult" {
 				continue

@@ -32,7 +32,9 @@ func TestPages(t *testing.T) {
 	}
 	slices.Sort(keys)
 	for range exhaustive.Rounds(100, 600) {
-		prefix, delimiter, size := "", word(2), 1+random.IntN(5)
+		prefix := ""
+		delimiter := word(2)
+		size := 1 + random.IntN(5)
 		if random.IntN(2) == 0 {
 			prefix = "k" + word(2)
 		}

@@ -74,7 +74,8 @@ func BenchmarkMillionKeys(b *testing.B) {
 		start := time.Now()
 		defer func() { fmt.Printf("ratio list-1M/all-pages-s %.3f\n", time.Since(start).Seconds()/float64(b.N)) }()
 		for range b.N {
-			count, after, last := 0, "", ""
+			count := 0
+			var after, last string
 			for {
 				a := w.must(call{method: "GET", path: "/bucket", query: "marker=" + url.QueryEscape(after)}, 200)
 				keys := strings.Split(string(a.body), "<Key>")[1:]
@@ -85,7 +86,8 @@ func BenchmarkMillionKeys(b *testing.B) {
 					}
 					last = k
 				}
-				if count += len(keys); len(keys) == 0 {
+				count += len(keys)
+				if len(keys) == 0 {
 					break
 				}
 				after = last

@@ -275,7 +275,7 @@ func refuses(t *testing.T, c *minio.Client, key string, want []byte, what string
 	if err == nil {
 		t.Errorf("%s: a GET of %s succeeds", what, key)
 	}
-	if !bytes.HasPrefix(want, got) || len(got) == len(want) && len(want) > 0 {
+	if !bytes.HasPrefix(want, got) || (len(got) == len(want) && len(want) > 0) {
 		t.Errorf("%s: a GET of %s returns %d bytes, which are not the first of %d bytes", what, key, len(got), len(want))
 	}
 	var e minio.ErrorResponse

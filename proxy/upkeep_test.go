@@ -27,7 +27,9 @@ func (g gatedBackend) Put(
 func TestFreeze(t *testing.T) {
 	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/old", body: []byte("old")}, 200)
-	began, gate, done := make(chan struct{}, 10), make(chan struct{}), make(chan answered, 1)
+	began := make(chan struct{}, 10)
+	gate := make(chan struct{})
+	done := make(chan answered, 1)
 	w.g.config.Backend = gatedBackend{w.g.config.Backend, began, gate}
 	w.g.restart()
 	go func() { done <- w.do(call{method: "PUT", path: "/bucket/running", body: []byte("data")}) }()

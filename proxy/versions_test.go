@@ -61,7 +61,8 @@ func TestRemovingPages(t *testing.T) {
 			}
 			w.must(call{method: "DELETE", path: "/bucket/key", query: "versionId=" + v.VersionId}, 204)
 		}
-		if query = ""; page.IsTruncated {
+		query = ""
+		if page.IsTruncated {
 			query = "key-marker=key&max-keys=2&version-id-marker=" + page.NextVersionIdMarker + "&versions="
 		}
 	}

@@ -124,7 +124,8 @@ func TestLost(t *testing.T) {
 	s.expect("found and replaced", all+" read rotten")
 	s.must(errors.Join(s.GiveUp(ctx), s.Compare(ctx, nil)))
 	s.faults.Reset()
-	if s.must(s.Compare(ctx, nil)); s.faults.Calls(faulty.Head) > 0 {
+	s.must(s.Compare(ctx, nil))
+	if s.faults.Calls(faulty.Head) > 0 {
 		t.Error("a comparison asks for objects that have not changed")
 	}
 	s.reopen(true)
@@ -184,7 +185,9 @@ func TestOlderIndex(t *testing.T) {
 // A deletion also covers a write that the index does not know: one that has failed and arrives late, or one that an
 // older index has not seen yet.
 func TestDeleteUnknown(t *testing.T) {
-	older, newer, fresh := t.TempDir(), t.TempDir(), t.TempDir()
+	older := t.TempDir()
+	newer := t.TempDir()
+	fresh := t.TempDir()
 	s := newStore(t)
 	s.in(older, 1, 1)
 	s.bucket("bucket", "")

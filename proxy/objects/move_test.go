@@ -105,7 +105,8 @@ func (f *failing) Put(
 
 // A copy has all that clients can see, although it is interrupted again and again, and the source changes in between.
 func TestCopyTo(t *testing.T) {
-	s, dst, ctx := newStore(t), newStore(t), t.Context()
+	s, dst := newStore(t), newStore(t)
+	ctx := t.Context()
 	s.fill()
 	s.bucket("deleted", "")
 	backend := &failing{ObjectBackend: dst.faults}

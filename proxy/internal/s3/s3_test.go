@@ -58,7 +58,7 @@ func FuzzRange(f *testing.F) {
 			return
 		}
 		s, err := ParseRange(header, size)
-		if err == nil && (s.Off < 0 || s.N < 0 || s.Off+s.N > size || s.N == 0 && size > 0) {
+		if err == nil && (s.Off < 0 || s.N < 0 || s.Off+s.N > size || (s.N == 0 && size > 0)) {
 			t.Errorf("%q of %d bytes is %+v", header, size, s)
 		}
 		if s, err := ParseCopyRange(header, size); err == nil && (s.Off < 0 || s.N <= 0 || s.Off+s.N > size) {
