@@ -64,7 +64,7 @@ func (p *Endpoint) authenticate(rq *request) error {
 	}
 
 	who := access[signed.Key.ID]
-	rq.who = &who
+	rq.accessKey = &who
 	rq.payload = signed.Payload
 	if rq.bucket != "" && !who.mayUse(rq.bucket) {
 		return s3.ErrAccessDenied.WithMessage("The access key does not open the bucket '%s'. %s", rq.bucket, hostHint)

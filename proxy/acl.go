@@ -24,7 +24,7 @@ func (p *Endpoint) getACL(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, struct {
 		XMLName xml.Name
 		Content string `xml:",innerxml"`
-	}{xmlName("AccessControlPolicy"), fmt.Sprintf(privateACL, html.EscapeString(rq.who.ID))})
+	}{xmlName("AccessControlPolicy"), fmt.Sprintf(privateACL, html.EscapeString(rq.accessKey.ID))})
 }
 
 // putACL accepts an ACL that gives access only to the owner, and changes nothing. [s3.CheckFeatures] has checked an ACL
@@ -35,7 +35,7 @@ func (p *Endpoint) putACL(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 	for _, grant := range in.Grants {
-		if grant.ID != rq.who.ID {
+		if grant.ID != rq.accessKey.ID {
 			return s3.ErrNotImplemented.WithMessage("An ACL that gives access to others is not implemented.")
 		}
 	}

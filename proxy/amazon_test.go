@@ -68,7 +68,7 @@ func TestDateWithZone(t *testing.T) {
 func TestPresignedHeaders(t *testing.T) {
 	w := newBucket(t)
 	extra := url.Values{"x-amz-meta-color": {"red"}, "x-amz-storage-class": {"STANDARD_IA"}}
-	u, err := w.g.client().Presign(t.Context(), "PUT", "bucket", "key", time.Hour, extra)
+	u, err := w.endpoint.client().Presign(t.Context(), "PUT", "bucket", "key", time.Hour, extra)
 	if err != nil {
 		t.Fatal(err)
 	}

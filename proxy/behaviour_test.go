@@ -39,7 +39,7 @@ import (
 func TestRanges(t *testing.T) {
 	w := newBucket(t)
 	data := randomBytes(1, 11<<20)
-	put(t, w.g.client(), "parts", data) // 5 + 5 + 1 MiB
+	put(t, w.endpoint.client(), "parts", data) // 5 + 5 + 1 MiB
 	w.must(call{method: "PUT", path: "/bucket/one", body: data[:200000]}, 200)
 	for path, data := range map[string][]byte{"/bucket/parts": data, "/bucket/one": data[:200000]} {
 		n := len(data)
@@ -176,7 +176,7 @@ func TestMultipart(t *testing.T) {
 			t.Errorf("completing %v: %d %s, want %s", numbers, a.status, a.code(), code)
 		}
 	}
-	w.g.restart() // the state survives
+	w.endpoint.restart() // the state survives
 	complete.body = list(2, 7, 10000)
 	a := w.must(complete, 200)
 	again := w.must(complete, 200)
@@ -215,7 +215,7 @@ func TestMultipart(t *testing.T) {
 func TestPresigned(t *testing.T) {
 	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/dir/a%20key", body: []byte("found")}, 200)
-	u, err := w.g.client().PresignedGetObject(t.Context(), "bucket", "dir/a key", time.Hour, url.Values{"response-content-type": {"text/x"}})
+	u, err := w.endpoint.client().PresignedGetObject(t.Context(), "bucket", "dir/a key", time.Hour, url.Values{"response-content-type": {"text/x"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -259,7 +259,7 @@ func TestBadFraming(t *testing.T) {
 	w := newBucket(t)
 	r := w.request(call{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 	w.sign(r)
-	c, err := net.Dial("tcp", w.g.addr())
+	c, err := net.Dial("tcp", w.endpoint.addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -286,11 +286,11 @@ func TestHostStyle(t *testing.T) {
 	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("found")}, 200)
 	r := w.request(call{method: "GET", path: "/key"})
-	_, port, _ := strings.Cut(w.g.addr(), ":")
+	_, port, _ := strings.Cut(w.endpoint.addr(), ":")
 	r.Host = "bucket.localhost:" + port
 	r.URL.Host = r.Host
 	w.sign(r)
-	r.URL.Host = w.g.addr()
+	r.URL.Host = w.endpoint.addr()
 	if a := w.send(r); string(a.body) != "found" {
 		t.Errorf("%d %s", a.status, a.body)
 	}
@@ -332,9 +332,9 @@ func TestVersions(t *testing.T) {
 		}
 	}
 	check("at first")
-	w.g.stop()
-	w.g.config.StateDir = t.TempDir()
-	w.g.start()
+	w.endpoint.stop()
+	w.endpoint.config.StateDir = t.TempDir()
+	w.endpoint.start()
 	check("rebuilt")
 	w.must(call{method: "DELETE", path: "/bucket/key", query: "versionId=" + marker.header.Get("X-Amz-Version-Id")}, 204)
 	if a := w.get("/bucket/key"); string(a.body) != "two" {
@@ -398,8 +398,8 @@ func TestRights(t *testing.T) {
 			AccessKey{Key: sign.NewKey("SCOPED", "scoped-secret"), Buckets: []string{"team-*", "shared"}})
 	})
 	w.must(call{method: "PUT", path: "/bucket/key", body: []byte("x")}, 200)
-	reader := &wire{t: t, g: w.g, access: "READER", secret: "reader-secret"}
-	scoped := &wire{t: t, g: w.g, access: "SCOPED", secret: "scoped-secret"}
+	reader := &wire{t: t, endpoint: w.endpoint, access: "READER", secret: "reader-secret"}
+	scoped := &wire{t: t, endpoint: w.endpoint, access: "SCOPED", secret: "scoped-secret"}
 	reader.must(call{method: "GET", path: "/bucket/key"}, 200)
 	for _, c := range []call{
 		{method: "PUT", path: "/bucket/key"}, {method: "DELETE", path: "/bucket/key"}, {method: "POST", path: "/bucket/key", query: "uploads="},
@@ -420,16 +420,16 @@ func TestRights(t *testing.T) {
 		t.Errorf("buckets: %s", a.body)
 	}
 	access := AccessKey{Key: sign.NewKey(testAccess, testSecret)}
-	w.g.SetAccess([]AccessKey{access})
+	w.endpoint.SetAccess([]AccessKey{access})
 	if a := scoped.do(call{method: "GET", path: "/team-one"}); a.code() != "InvalidAccessKeyId" {
 		t.Errorf("a key that was removed: %d %s", a.status, a.code())
 	}
-	w.g.SetAccess(nil)
+	w.endpoint.SetAccess(nil)
 	if a := w.do(call{method: "GET", path: "/bucket/key"}); a.code() != "InvalidAccessKeyId" {
 		t.Errorf("the last key that was removed: %d %s", a.status, a.code())
 	}
-	w.g.SetAccess([]AccessKey{access})
-	wrong := &wire{t: t, g: w.g, access: testAccess, secret: "wrong"}
+	w.endpoint.SetAccess([]AccessKey{access})
+	wrong := &wire{t: t, endpoint: w.endpoint, access: testAccess, secret: "wrong"}
 	if a := wrong.do(call{method: "GET", path: "/bucket/key"}); a.code() != "SignatureDoesNotMatch" {
 		t.Errorf("a wrong secret: %d %s", a.status, a.code())
 	}
@@ -658,7 +658,7 @@ func TestAbandonedUpload(t *testing.T) {
 	if a := w.do(call{method: "GET", path: "/bucket/key"}); a.status != 404 {
 		t.Errorf("half an object: %d", a.status)
 	}
-	c := w.g.client()
+	c := w.endpoint.client()
 	if _, err := c.StatObject(t.Context(), "bucket", "key", minio.StatObjectOptions{}); err == nil {
 		t.Error("it is there")
 	}
@@ -669,7 +669,7 @@ func TestStop(t *testing.T) {
 	w := newBucket(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	stopped := make(chan error, 1)
-	go func() { stopped <- w.g.Run(ctx) }()
+	go func() { stopped <- w.endpoint.Run(ctx) }()
 	pr, pw := io.Pipe()
 	r := w.request(call{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 	w.sign(r)
@@ -679,7 +679,7 @@ func TestStop(t *testing.T) {
 	if _, err := pw.Write(make([]byte, 2<<20)); err != nil {
 		t.Fatal(err)
 	}
-	for began := time.Now(); w.g.admit.busy() == 0; time.Sleep(time.Millisecond) { // sent bytes may still be in buffers
+	for began := time.Now(); w.endpoint.admit.busy() == 0; time.Sleep(time.Millisecond) { // sent bytes may still be in buffers
 		if time.Since(began) > 10*time.Second {
 			t.Fatal("the request does not arrive")
 		}
@@ -698,6 +698,6 @@ func TestStop(t *testing.T) {
 	if a := w.do(call{method: "GET", path: "/bucket/key"}); a.status != 503 {
 		t.Errorf("a later request: %d", a.status)
 	}
-	w.g.server.Close()
-	w.g.server = nil
+	w.endpoint.server.Close()
+	w.endpoint.server = nil
 }

@@ -33,14 +33,14 @@ const (
 
 // measured checks the length of a body. It must be equal to the declared size, if there is one, and at most limit.
 type measured struct {
-	r     io.Reader
-	size  int64 // declared; -1 if unknown
-	limit int64
-	read  int64
+	source io.Reader
+	size   int64 // declared; -1 if unknown
+	limit  int64
+	read   int64
 }
 
 func (m *measured) Read(b []byte) (int, error) {
-	n, err := m.r.Read(b)
+	n, err := m.source.Read(b)
 	m.read += int64(n)
 
 	tooLong := m.size >= 0 && m.read > m.size
@@ -89,10 +89,10 @@ func openBody(rq *request, content bool) (*body, error) {
 		return nil, s3.ErrEntityTooLarge
 	}
 
-	b := &body{src: measured{r: rq.Body, size: size, limit: limit}, size: size, payload: rq.payload}
+	b := &body{src: measured{source: rq.Body, size: size, limit: limit}, size: size, payload: rq.payload}
 	if rq.payload.Chunked() {
 		b.chunked = sign.NewChunkReader(rq.Body, rq.payload)
-		b.src.r = b.chunked
+		b.src.source = b.chunked
 	}
 	if err := b.prepareHashes(rq.Header, content); err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func (b *body) prepareHashes(h http.Header, content bool) (err error) {
 // copiedBody returns a body for content that a copy encrypts again.
 func copiedBody(src io.Reader, size int64, algorithm s3.Algorithm) *body {
 	return &body{
-		src:      measured{r: src, size: size, limit: size},
+		src:      measured{source: src, size: size, limit: size},
 		size:     size,
 		md5:      md5.New(),
 		declared: s3.Declared{Algorithm: algorithm},
@@ -189,11 +189,11 @@ func (b *body) Digests() objects.Digests {
 // peek reads the first readAhead bytes. If the body ends there, its size is known.
 func (b *body) peek() error {
 	ahead := make([]byte, readAhead+1)
-	n, end, err := upstream.Fill(b.src.r, ahead)
+	n, end, err := upstream.Fill(b.src.source, ahead)
 	if end {
 		b.size = int64(n)
 	}
-	b.src.r = io.MultiReader(bytes.NewReader(ahead[:n]), b.src.r)
+	b.src.source = io.MultiReader(bytes.NewReader(ahead[:n]), b.src.source)
 	return err
 }
 

@@ -15,9 +15,9 @@ const defaultRegion = "us-east-1"
 
 // listBuckets returns all buckets in one page.
 func (p *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
-	out := s3.BucketList{Owner: rq.who.owner(), Prefix: rq.query.Get("prefix")}
+	out := s3.BucketList{Owner: rq.accessKey.owner(), Prefix: rq.query.Get("prefix")}
 	err := rq.store.Buckets(func(name string, b *index.Bucket) bool {
-		if rq.who.mayUse(name) && strings.HasPrefix(name, out.Prefix) {
+		if rq.accessKey.mayUse(name) && strings.HasPrefix(name, out.Prefix) {
 			created := s3.Timestamp(time.Unix(0, b.Created))
 			entry := s3.BucketEntry{Name: name, CreationDate: created, BucketRegion: p.config.Region}
 			out.Buckets = append(out.Buckets, entry)
@@ -84,7 +84,7 @@ func (p *Endpoint) headBucket(w http.ResponseWriter, rq *request) error {
 
 func (p *Endpoint) deleteBucket(w http.ResponseWriter, rq *request) error {
 	err := rq.store.DeleteBucket(rq.Context(), rq.bucket)
-	if errors.Is(err, objects.ErrNotEmpty) && rq.found.Versioning != "" {
+	if errors.Is(err, objects.ErrNotEmpty) && rq.settings.Versioning != "" {
 		return s3.ErrBucketNotEmpty.WithMessage(
 			"The bucket you tried to delete is not empty. You must delete all versions in the bucket.")
 	}
@@ -100,7 +100,7 @@ func (p *Endpoint) getBucketLocation(w http.ResponseWriter, rq *request) error {
 }
 
 func (p *Endpoint) getBucketVersioning(w http.ResponseWriter, rq *request) error {
-	out := s3.Versioning{XMLName: xmlName("VersioningConfiguration"), Status: rq.found.Versioning}
+	out := s3.Versioning{XMLName: xmlName("VersioningConfiguration"), Status: rq.settings.Versioning}
 	return writeXML(w, http.StatusOK, out)
 }
 

@@ -41,7 +41,7 @@ func findSourceAt(rq *request, path, id string) (*objects.Version, error) {
 	if err != nil || key == "" || checkKey(key) != nil {
 		return nil, s3.ErrInvalidArgument.WithMessage("Invalid copy source object key")
 	}
-	if !rq.who.mayUse(bucket) {
+	if !rq.accessKey.mayUse(bucket) {
 		return nil, s3.ErrAccessDenied
 	}
 	return findVersion(make(http.Header), rq, bucket, key, id)
@@ -62,7 +62,7 @@ func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	asked := *write
 
 	var o *index.Object
-	err = readingSource(rq, func(src *objects.Version) error {
+	err = readSource(rq, func(src *objects.Version) error {
 		describeWrite(w.Header(), write.Version())
 		describeSource(w.Header(), src)
 		return p.keepAlive(rq, func() (err error) {
@@ -82,9 +82,9 @@ func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	})
 }
 
-// readingSource is like [reading], for the source of a copy.
-func readingSource(rq *request, read func(*objects.Version) error) error {
-	return reading(rq, func() (*objects.Version, error) { return findSource(rq) }, read)
+// readSource is like [readWithRefresh], for the source of a copy.
+func readSource(rq *request, read func(*objects.Version) error) error {
+	return readWithRefresh(rq, func() (*objects.Version, error) { return findSource(rq) }, read)
 }
 
 // describeSource sets the header with the version of a copy's source.
@@ -209,7 +209,7 @@ func (p *Endpoint) uploadPartCopy(w http.ResponseWriter, rq *request) error {
 
 	var upload *index.Upload
 	var part *index.Part
-	err = readingSource(rq, func(src *objects.Version) (err error) {
+	err = readSource(rq, func(src *objects.Version) (err error) {
 		upload, err = rq.store.Upload(rq.bucket, rq.key, rq.query.Get("uploadId"))
 		if err != nil {
 			return err

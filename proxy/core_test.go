@@ -410,7 +410,7 @@ func (w *wire) raw(method, path, lines string) int {
 	w.t.Helper()
 	r := w.request(call{method: method, path: path})
 	w.sign(r)
-	c, err := net.Dial("tcp", w.g.addr())
+	c, err := net.Dial("tcp", w.endpoint.addr())
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -22,7 +22,7 @@ func TestPresignedChecksum(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		address, err := w.g.client().Presign(t.Context(), "PUT", "bucket", "key", time.Hour, query)
+		address, err := w.endpoint.client().Presign(t.Context(), "PUT", "bucket", "key", time.Hour, query)
 		if err != nil {
 			t.Fatal(err)
 		}

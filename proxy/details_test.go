@@ -62,7 +62,7 @@ func TestDetails(t *testing.T) {
 func TestRegion(t *testing.T) {
 	w := newWire(t, startEndpoint(t, func(c *Config) { c.Region = "eu-central-1" }))
 	w.must(call{method: "GET", path: "/"}, 200)
-	c, err := minio.New(w.g.addr(), &minio.Options{Creds: credentials.NewStaticV4(testAccess, testSecret, "")})
+	c, err := minio.New(w.endpoint.addr(), &minio.Options{Creds: credentials.NewStaticV4(testAccess, testSecret, "")})
 	if err != nil {
 		t.Fatal(err)
 	}

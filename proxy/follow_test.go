@@ -27,7 +27,7 @@ func TestFollowDuringUpload(t *testing.T) {
 				return 1, 1, err
 			}
 		})
-		w.g.restart() // forgets the last answer
+		w.endpoint.restart() // forgets the last answer
 		gate, done := make(chan struct{}), make(chan answered)
 		put := w.request(call{method: "PUT", path: "/bucket/key", payload: "UNSIGNED-PAYLOAD"})
 		w.sign(put)
@@ -36,7 +36,7 @@ func TestFollowDuringUpload(t *testing.T) {
 		time.Sleep(100 * time.Millisecond) // until it runs
 		w.get("/bucket")
 		fails.Store(true)
-		go w.g.follow(t.Context())
+		go w.endpoint.closeIfStale(t.Context())
 		time.Sleep(100 * time.Millisecond)
 		answer := make(chan answered, 1)
 		go func() { answer <- w.do(call{method: "GET", path: "/bucket"}) }()

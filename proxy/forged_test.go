@@ -13,7 +13,7 @@ import (
 func TestQueryIsWhole(t *testing.T) {
 	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/other", body: []byte("x")}, 200)
-	u, err := w.g.client().Presign(t.Context(), "GET", "bucket", "", time.Hour, url.Values{"prefix": {"100%/"}})
+	u, err := w.endpoint.client().Presign(t.Context(), "GET", "bucket", "", time.Hour, url.Values{"prefix": {"100%/"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,11 +54,11 @@ func TestSignedAsSent(t *testing.T) {
 	w.omit = "X-Amz-Content-Sha256"
 	w.get("/bucket/a")
 
-	h2 := httptest.NewUnstartedServer(w.g.Endpoint)
+	h2 := httptest.NewUnstartedServer(w.endpoint.Endpoint)
 	h2.EnableHTTP2 = true
 	h2.StartTLS()
 	defer h2.Close()
-	w.g.url = h2.URL
+	w.endpoint.url = h2.URL
 	r := w.request(call{method: "PUT", path: "/bucket/a", body: []byte("x"), header: header("Expect", "100-continue")})
 	w.sign(r)
 	if res, err := h2.Client().Do(r); err != nil || res.Body.Close() != nil || res.ProtoMajor != 2 || res.StatusCode != 200 {
@@ -69,7 +69,7 @@ func TestSignedAsSent(t *testing.T) {
 // unsigned sends a request without a signature in its headers.
 func (w *wire) unsigned(method, path, body string, headers ...string) answered {
 	w.t.Helper()
-	r, err := http.NewRequestWithContext(w.t.Context(), method, w.g.url+path, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(w.t.Context(), method, w.endpoint.url+path, strings.NewReader(body))
 	if err != nil {
 		w.t.Fatal(err)
 	}

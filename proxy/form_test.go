@@ -100,7 +100,7 @@ func TestForm(t *testing.T) {
 	}
 
 	a := w.post(field("success_action_status", "201"))
-	if a.status != 201 || !strings.Contains(string(a.body), "<Location>"+w.g.url+"/bucket/up/a.jpg<") {
+	if a.status != 201 || !strings.Contains(string(a.body), "<Location>"+w.endpoint.url+"/bucket/up/a.jpg<") {
 		t.Errorf("status 201: %d %s", a.status, a.body)
 	}
 	a = w.post(field("success_action_redirect", "https://app.example/done"))
@@ -156,13 +156,13 @@ func TestFormRefused(t *testing.T) {
 
 	key := sign.NewKey(testAccess, testSecret)
 	for _, limited := range []AccessKey{{Key: key, Rights: "read"}, {Key: key, Buckets: []string{"other"}}} {
-		w.g.SetAccess([]AccessKey{limited})
+		w.endpoint.SetAccess([]AccessKey{limited})
 		if a := w.post(testForm{}); a.code() != "AccessDenied" {
 			t.Errorf("%+v: %d %s", limited, a.status, a.body)
 		}
 	}
 
-	w.g.SetAccess([]AccessKey{{Key: key}})
+	w.endpoint.SetAccess([]AccessKey{{Key: key}})
 	if list := w.get("/bucket").body; bytes.Contains(list, []byte("<Key>")) {
 		t.Errorf("an object was stored: %s", list)
 	}

@@ -59,9 +59,9 @@ func describeVersion(h http.Header, v *objects.Version) {
 	}
 }
 
-// reading calls find, and then read with the version that find returned. If the target has a newer object than the
-// index, reading repeats both calls, unless the response has begun.
-func reading(rq *request, find func() (*objects.Version, error), read func(*objects.Version) error) error {
+// readWithRefresh calls find, and then read with the version that find returned. If the target has a newer object than
+// the index, it repeats both calls, unless the response has begun.
+func readWithRefresh(rq *request, find func() (*objects.Version, error), read func(*objects.Version) error) error {
 	const maxTries = 3
 	for try := 1; ; try++ {
 		v, err := find()
@@ -87,7 +87,7 @@ func reading(rq *request, find func() (*objects.Version, error), read func(*obje
 // getObject answers GET and HEAD.
 func (p *Endpoint) getObject(w http.ResponseWriter, rq *request) error {
 	findObject := func() (*objects.Version, error) { return find(w.Header(), rq) }
-	return reading(rq, findObject, func(v *objects.Version) error { return sendObject(w, rq, v) })
+	return readWithRefresh(rq, findObject, func(v *objects.Version) error { return sendObject(w, rq, v) })
 }
 
 // sendObject checks the conditions of a GET or HEAD, and sends the range of v that the request wants.
@@ -125,7 +125,7 @@ func sendSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Sp
 	}
 	defer content.Close()
 
-	response := &delayed{w: w, begin: func() { describeSpan(w, rq, v, span) }}
+	response := &delayed{response: w, begin: func() { describeSpan(w, rq, v, span) }}
 	n, err := copyContent(response, content, span.N)
 	if err != nil {
 		return err
@@ -236,8 +236,8 @@ func wantsChecksum(rq *request) bool {
 // delayed sends the header of a response only when the first byte of the body is ready. So if the object cannot be
 // decrypted, the client gets an error and not a truncated response with status 200.
 type delayed struct {
-	w     io.Writer
-	begin func() // nil after it was called
+	response io.Writer
+	begin    func() // nil after it was called
 }
 
 func (d *delayed) start() {
@@ -250,7 +250,7 @@ func (d *delayed) start() {
 // Write adds context.Canceled to its errors, because they mean that the client hung up.
 func (d *delayed) Write(b []byte) (int, error) {
 	d.start()
-	n, err := d.w.Write(b)
+	n, err := d.response.Write(b)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", context.Canceled, err)
 	}

@@ -46,7 +46,7 @@ func (p *Endpoint) checkHost(rq *request) error {
 	// The name of a bucket may contain dots.
 	for end, c := range host {
 		bucket := host[:end]
-		if c != '.' || !rq.who.mayUse(bucket) {
+		if c != '.' || !rq.accessKey.mayUse(bucket) {
 			continue
 		}
 		_, err := rq.store.Bucket(bucket)

@@ -109,7 +109,7 @@ func TestUnknownHostAndOtherBucket(t *testing.T) {
 	// The first access key is like one from "coffer s3 add".
 	key := sign.NewKey(testAccess, testSecret)
 	for _, access := range []AccessKey{{Key: key, Buckets: []string{"bucket"}}, {Key: key}} {
-		w.g.SetAccess([]AccessKey{access})
+		w.endpoint.SetAccess([]AccessKey{access})
 		for _, c := range []call{
 			{method: "DELETE", path: "/photos/a.jpg"},
 			{method: "PUT", path: "/photos/a.jpg", body: []byte("new")},

@@ -17,7 +17,7 @@ import (
 func TestManyClients(t *testing.T) {
 	const clients, patient, places, size = 1000, 64, 32, 256 << 10
 	w := newBucket(t)
-	w.g.admit = newAdmission(2 * places) // a key gets half of them
+	w.endpoint.admit = newAdmission(2 * places) // a key gets half of them
 	half := make([]byte, size/2)
 	gate := make(chan struct{})
 	statuses := make(chan int, clients)
@@ -33,7 +33,7 @@ func TestManyClients(t *testing.T) {
 		go func() {
 			status := 0
 			defer func() { statuses <- status }()
-			c, err := net.Dial("tcp", w.g.addr())
+			c, err := net.Dial("tcp", w.endpoint.addr())
 			if err != nil {
 				return
 			}
@@ -49,7 +49,7 @@ func TestManyClients(t *testing.T) {
 			}
 		}()
 	}
-	for end := time.Now().Add(15 * time.Second); w.g.admit.busy() < places && time.Now().Before(end); {
+	for end := time.Now().Add(15 * time.Second); w.endpoint.admit.busy() < places && time.Now().Before(end); {
 		time.Sleep(10 * time.Millisecond)
 	}
 	runtime.GC()
@@ -65,9 +65,9 @@ func TestManyClients(t *testing.T) {
 	if count[200] < patient {
 		t.Errorf("answers: %v", count)
 	}
-	w.g.stop() // waits for the requests
-	if w.g.admit.busy() != 0 {
-		t.Errorf("%d places are still taken", w.g.admit.busy())
+	w.endpoint.stop() // waits for the requests
+	if w.endpoint.admit.busy() != 0 {
+		t.Errorf("%d places are still taken", w.endpoint.admit.busy())
 	}
 }
 

@@ -171,7 +171,7 @@ func newObjectList(rq *request, l listing, page index.Page, withOwner bool) s3.O
 			ChecksumType:      o.Checksum.Type,
 		}
 		if withOwner {
-			entry.Owner = rq.who.owner()
+			entry.Owner = rq.accessKey.owner()
 		}
 		if rq.query.Get("metadata") == "true" {
 			entry.UserTags = o.Headers[s3.TagsAttribute]
@@ -223,7 +223,7 @@ func newVersionEntry(rq *request, l listing, e index.Entry) s3.VersionEntry {
 	o := e.Object
 	out := s3.VersionEntry{
 		XMLName: xmlName("Version"), Key: l.encode(e.Key), VersionID: o.VersionID(), IsLatest: e.Latest,
-		LastModified: s3.Timestamp(o.ModTime()), Owner: rq.who.owner(),
+		LastModified: s3.Timestamp(o.ModTime()), Owner: rq.accessKey.owner(),
 	}
 	if o.Marker {
 		out.XMLName.Local = "DeleteMarker"

@@ -112,7 +112,7 @@ func (p *Endpoint) Run(ctx context.Context) error {
 	defer tick.Stop()
 
 	for {
-		p.follow(ctx)
+		p.closeIfStale(ctx)
 		s, err := p.store(ctx)
 		if err == nil {
 			s.Tidy(ctx)
@@ -128,9 +128,9 @@ func (p *Endpoint) Run(ctx context.Context) error {
 	}
 }
 
-// follow closes the store if another endpoint has used the target, or if the index is damaged. The next request opens
-// it again.
-func (p *Endpoint) follow(ctx context.Context) {
+// closeIfStale closes the store if another endpoint has used the target, or if the index is damaged. The next request
+// opens it again.
+func (p *Endpoint) closeIfStale(ctx context.Context) {
 	s := p.open.Load()
 	if s == nil {
 		return

@@ -25,17 +25,17 @@ var errReopening = s3.ErrServiceUnavailable.WithMessage(
 // request is an S3 request. It is verified and authorized before a handler gets it.
 type request struct {
 	*http.Request
-	id      string // x-amz-request-id
-	op      *operation
-	bucket  string
-	key     string
-	query   url.Values
-	who     *AccessKey
-	payload sign.Payload
-	form    *form // nil unless the request is an upload form
-	store   *objects.Store
-	found   *index.Bucket // the bucket, except for CreateBucket
-	answer  *answer
+	id        string // x-amz-request-id
+	op        *operation
+	bucket    string
+	key       string
+	query     url.Values
+	accessKey *AccessKey
+	payload   sign.Payload
+	form      *form // nil unless the request is an upload form
+	store     *objects.Store
+	settings  *index.Bucket // the bucket, except for CreateBucket
+	answer    *answer
 
 	fromIndex bool // the index has answered, although the operation usually needs the backend
 }
@@ -105,7 +105,7 @@ func (p *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		a.WriteHeader(http.StatusOK)
 	}
 
-	p.account(a, rq, time.Since(start), err)
+	p.logRequest(a, rq, time.Since(start), err)
 	p.report(rq, err)
 	if err != nil && a.status == statusHungUp {
 		panic(http.ErrAbortHandler)
@@ -172,7 +172,7 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
-	leave, err := p.admit.enter(rq.Context(), rq.who.ID)
+	leave, err := p.admit.enter(rq.Context(), rq.accessKey.ID)
 	if err != nil {
 		return err
 	}
@@ -213,7 +213,7 @@ func (p *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error)
 	}
 
 	if rq.bucket != "" && rq.op.name != "CreateBucket" {
-		rq.found, err = rq.store.Bucket(rq.bucket)
+		rq.settings, err = rq.store.Bucket(rq.bucket)
 		if err != nil {
 			return err
 		}
@@ -221,8 +221,8 @@ func (p *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error)
 	return rq.op.handle(p, w, rq)
 }
 
-// account counts and logs a response. It logs bucket and key only for errors of the endpoint or the backend.
-func (p *Endpoint) account(a *answer, rq *request, took time.Duration, err error) {
+// logRequest counts and logs a response. It logs bucket and key only for errors of the endpoint or the backend.
+func (p *Endpoint) logRequest(a *answer, rq *request, took time.Duration, err error) {
 	p.metrics.request(rq.op.name, a.status, took)
 
 	serverError := a.status >= http.StatusInternalServerError
@@ -235,8 +235,8 @@ func (p *Endpoint) account(a *answer, rq *request, took time.Duration, err error
 		zap.String("id", rq.id), zap.String("operation", rq.op.name), zap.Int("status", a.status),
 		zap.Int64("sent", a.sent), zap.Duration("took", took),
 	}
-	if rq.who != nil {
-		fields = append(fields, zap.String("access_key", rq.who.ID))
+	if rq.accessKey != nil {
+		fields = append(fields, zap.String("access_key", rq.accessKey.ID))
 	}
 	if failure, ok := errors.AsType[*s3.Error](err); ok {
 		fields = append(fields, zap.String("code", failure.Code))

@@ -10,11 +10,11 @@ import (
 // loseIndex restarts the endpoint without its index.
 func (w *wire) loseIndex() {
 	w.t.Helper()
-	w.g.stop()
-	if err := os.RemoveAll(filepath.Join(w.g.config.StateDir, "index")); err != nil {
+	w.endpoint.stop()
+	if err := os.RemoveAll(filepath.Join(w.endpoint.config.StateDir, "index")); err != nil {
 		w.t.Fatal(err)
 	}
-	w.g.start()
+	w.endpoint.start()
 }
 
 // TestIndexWithoutCutObject: a truncated object does not prevent a rebuild of the index. It is damaged, not absent.
@@ -22,7 +22,7 @@ func TestIndexWithoutCutObject(t *testing.T) {
 	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/cut", body: make([]byte, 100_000)}, 200)
 	w.must(call{method: "PUT", path: "/bucket/whole", body: []byte("whole")}, 200)
-	err := filepath.WalkDir(w.g.upstream, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(w.endpoint.upstream, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}

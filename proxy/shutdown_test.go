@@ -24,8 +24,8 @@ func TestStopped(t *testing.T) {
 	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/kept", body: []byte("old")}, 200)
 	id := w.startUpload("/bucket/parts")
-	w.g.stop()
-	p, err := New(w.g.config)
+	w.endpoint.stop()
+	p, err := New(w.endpoint.config)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,9 +55,9 @@ func TestStopped(t *testing.T) {
 	stopped, gone := make(chan struct{}), make(chan struct{})
 	var clients sync.WaitGroup
 	for _, tr := range transfers {
-		w.g.url = impatient
+		w.endpoint.url = impatient
 		if tr.whole {
-			w.g.url = patient
+			w.endpoint.url = patient
 		}
 		r := w.request(call{method: "PUT", path: tr.path, query: tr.query, payload: "UNSIGNED-PAYLOAD"})
 		w.sign(r)
@@ -91,14 +91,14 @@ func TestStopped(t *testing.T) {
 	}
 	close(gone)
 	clients.Wait()
-	w.g.start()
+	w.endpoint.start()
 	for _, tr := range transfers {
 		if tr.whole != (tr.status == 200) {
 			t.Errorf("%s: status %d", tr.path, tr.status)
 		}
 	}
 	var got []string
-	for info := range w.g.client().ListObjects(t.Context(), "bucket", minio.ListObjectsOptions{Recursive: true}) {
+	for info := range w.endpoint.client().ListObjects(t.Context(), "bucket", minio.ListObjectsOptions{Recursive: true}) {
 		got = append(got, fmt.Sprint(info.Key, " ", info.Size))
 	}
 	if want := fmt.Sprint([]string{fmt.Sprint("in-time ", 2*half), "kept 3"}); fmt.Sprint(got) != want {

@@ -44,7 +44,7 @@ func (p *Endpoint) deleteTagging(w http.ResponseWriter, rq *request) error {
 // look for an error in the body of this response. So the copy continues without the client, whose next try finds it.
 func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
 	findObject := func() (*objects.Version, error) { return find(h, rq) }
-	return reading(rq, findObject, func(v *objects.Version) error {
+	return readWithRefresh(rq, findObject, func(v *objects.Version) error {
 		ctx, cancel := context.WithCancel(p.ending)
 		defer cancel()
 		detach := context.AfterFunc(rq.Context(), cancel)
@@ -60,10 +60,10 @@ func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
 }
 
 func (p *Endpoint) getBucketTagging(w http.ResponseWriter, rq *request) error {
-	if rq.found.Tags == "" {
+	if rq.settings.Tags == "" {
 		return s3.ErrNoSuchTagSet
 	}
-	out, err := s3.ParseTags(rq.found.Tags)
+	out, err := s3.ParseTags(rq.settings.Tags)
 	if err != nil {
 		return err
 	}

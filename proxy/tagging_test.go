@@ -66,7 +66,7 @@ func TestChangeTags(t *testing.T) {
 	}
 
 	w.must(call{method: "PUT", path: "/bucket/none", query: "tagging=", body: tagging(1, "x")}, 404)
-	damage, err := w.g.Check(t.Context(), objects.All, false)
+	damage, err := w.endpoint.Check(t.Context(), objects.All, false)
 	if err != nil || len(damage.Lost)+len(damage.Foreign) > 0 {
 		t.Errorf("the check finds %+v, %v", damage, err)
 	}
@@ -133,7 +133,7 @@ func TestSlowChangeOfTags(t *testing.T) {
 		giveUp()
 		close(backend.released)
 	}()
-	w.g.ServeHTTP(httptest.NewRecorder(), r)
+	w.endpoint.ServeHTTP(httptest.NewRecorder(), r)
 
 	w.must(change, 200)
 	if len(backend.begun) > 0 {

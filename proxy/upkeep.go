@@ -65,7 +65,7 @@ func (p *Endpoint) Damage() Damage {
 		return Damage{}
 	}
 
-	// After an error, follow replaces the damaged index.
+	// After an error, closeIfStale replaces the damaged index.
 	lost, _ := s.Lost()
 	return Damage{Lost: lost, Foreign: s.Foreign()}
 }

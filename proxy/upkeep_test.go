@@ -30,14 +30,14 @@ func TestFreeze(t *testing.T) {
 	began := make(chan struct{}, 10)
 	gate := make(chan struct{})
 	done := make(chan answered, 1)
-	w.g.config.Backend = gatedBackend{w.g.config.Backend, began, gate}
-	w.g.restart()
+	w.endpoint.config.Backend = gatedBackend{w.endpoint.config.Backend, began, gate}
+	w.endpoint.restart()
 	go func() { done <- w.do(call{method: "PUT", path: "/bucket/running", body: []byte("data")}) }()
 	<-began
 
 	frozen := make(chan error, 1)
-	go func() { frozen <- w.g.Freeze(t.Context()) }()
-	for !w.g.frozen.Load() {
+	go func() { frozen <- w.endpoint.Freeze(t.Context()) }()
+	for !w.endpoint.frozen.Load() {
 		time.Sleep(time.Millisecond)
 	}
 	for _, method := range []string{"PUT", "DELETE"} {
@@ -55,6 +55,6 @@ func TestFreeze(t *testing.T) {
 	}
 	w.get("/bucket/running")
 	<-done
-	w.g.Thaw()
+	w.endpoint.Thaw()
 	w.must(call{method: "DELETE", path: "/bucket/old"}, 204)
 }

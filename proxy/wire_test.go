@@ -24,15 +24,15 @@ import (
 
 // wire is a client that signs requests itself, so that a test can change every byte.
 type wire struct {
-	t      testing.TB
-	g      *testEndpoint
-	secret string
-	access string
-	omit   string // a header that is not among the signed headers
+	t        testing.TB
+	endpoint *testEndpoint
+	secret   string
+	access   string
+	omit     string // a header that is not among the signed headers
 }
 
 func newWire(t testing.TB, g *testEndpoint) *wire {
-	return &wire{t: t, g: g, access: testAccess, secret: testSecret}
+	return &wire{t: t, endpoint: g, access: testAccess, secret: testSecret}
 }
 
 // call describes a request.
@@ -60,7 +60,7 @@ func (a answered) code() string {
 
 func (w *wire) request(c call) *http.Request {
 	w.t.Helper()
-	target := w.g.url + c.path
+	target := w.endpoint.url + c.path
 	if c.query != "" {
 		target += "?" + c.query
 	}
@@ -495,9 +495,9 @@ func TestOddKeys(t *testing.T) {
 		}
 	}
 	check()
-	w.g.stop()
-	w.g.config.StateDir = t.TempDir() // the index is lost
-	w.g.start()
+	w.endpoint.stop()
+	w.endpoint.config.StateDir = t.TempDir() // the index is lost
+	w.endpoint.start()
 	check()
 	for _, key := range keys {
 		w.must(call{method: "DELETE", path: "/bucket/" + escape(key)}, 204)

@@ -19,10 +19,10 @@ import (
 const maxSettings = 4 << 10
 
 // Bucket returns the settings of a bucket.
-func (s *Store) Bucket(name string) (*index.Bucket, error) { return s.ix.Bucket(name) }
+func (s *Store) Bucket(name string) (*index.Bucket, error) { return s.index.Bucket(name) }
 
 // Buckets calls fn for each bucket, by name, until fn returns false.
-func (s *Store) Buckets(fn func(name string, b *index.Bucket) bool) error { return s.ix.Buckets(fn) }
+func (s *Store) Buckets(fn func(name string, b *index.Bucket) bool) error { return s.index.Buckets(fn) }
 
 // HasBuckets reports whether there is any bucket.
 func (s *Store) HasBuckets() (bool, error) {
@@ -50,7 +50,7 @@ func (s *Store) withBucket(ctx context.Context, name string, do func(at location
 		return err
 	}
 	return s.locked(ctx, at, func() error {
-		b, err := s.ix.Bucket(name)
+		b, err := s.index.Bucket(name)
 		if err != nil && !errors.Is(err, index.ErrNoBucket) {
 			return err
 		}
@@ -96,7 +96,7 @@ func (s *Store) SetBucketTags(ctx context.Context, name, tags string) error {
 // putBucket stores the settings of a bucket, and deletes their previous file. The caller holds its lock.
 func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (err error) {
 	previous := b.Generation
-	b.Generation, err = s.ix.Next()
+	b.Generation, err = s.index.Next()
 	if err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func (s *Store) DeleteBucket(ctx context.Context, name string) error {
 
 // checkEmpty returns ErrNotEmpty if a bucket contains a version.
 func (s *Store) checkEmpty(bucket string) error {
-	empty, err := s.ix.Empty(bucket)
+	empty, err := s.index.Empty(bucket)
 	if err != nil {
 		return err
 	}
@@ -210,7 +210,7 @@ func (s *Store) List(ctx context.Context, bucket string, q index.Query) (index.P
 	if err := s.prepareListing(ctx, bucket); err != nil {
 		return index.Page{}, err
 	}
-	return s.ix.List(bucket, q)
+	return s.index.List(bucket, q)
 }
 
 // Versions returns a page of all versions in a bucket. If id is not "", the page begins after the version id of the key
@@ -219,12 +219,12 @@ func (s *Store) Versions(ctx context.Context, bucket string, q index.Query, id s
 	if err := s.prepareListing(ctx, bucket); err != nil {
 		return index.Page{}, err
 	}
-	return s.ix.Versions(bucket, q, id)
+	return s.index.Versions(bucket, q, id)
 }
 
 // prepareListing checks that a bucket exists, and resolves its unfinished writes.
 func (s *Store) prepareListing(ctx context.Context, bucket string) error {
-	if _, err := s.ix.Bucket(bucket); err != nil {
+	if _, err := s.index.Bucket(bucket); err != nil {
 		return err
 	}
 	return s.resolveBeforeListing(ctx, bucket)

@@ -96,7 +96,7 @@ func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 func (c *comparison) run(ctx context.Context) error {
 	err := c.eachVersion(func(at location, o *index.Object) error {
 		name := at.file(o.Envelope)
-		c.ix.Seen(max(o.Generation, o.Envelope))
+		c.index.Seen(max(o.Generation, o.Envelope))
 		needsRequest := o.Lost || c.how.read.has(name)
 		c.unlisted[c.hash(name, o.Stamp)] = !needsRequest
 		return ctx.Err()
@@ -114,7 +114,7 @@ func (c *comparison) run(ctx context.Context) error {
 	if err := c.mendBuckets(ctx); err != nil {
 		return err
 	}
-	return c.ix.Complete()
+	return c.index.Complete()
 }
 
 func (c *comparison) hash(name, stamp string) uint64 {
@@ -131,7 +131,7 @@ func (c *comparison) bucket(name string) *listedBucket {
 
 // eachVersion calls fn for all versions in the index, until fn returns an error.
 func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
-	return s.ix.EachObject(func(bucket, key string, o *index.Object) error {
+	return s.index.EachObject(func(bucket, key string, o *index.Object) error {
 		at, err := s.locate(bucket, key, o.Version)
 		if err != nil {
 			return err
@@ -242,7 +242,7 @@ func (s *Store) parallel(
 
 // mendBuckets reconciles the settings of all buckets, and writes those again that the backend has lost.
 func (c *comparison) mendBuckets(ctx context.Context) error {
-	err := c.ix.Buckets(func(name string, _ *index.Bucket) bool {
+	err := c.index.Buckets(func(name string, _ *index.Bucket) bool {
 		c.bucket(name)
 		return true
 	})
@@ -255,7 +255,7 @@ func (c *comparison) mendBuckets(ctx context.Context) error {
 
 // mendBucket makes sure that a bucket with objects has settings. The caller holds its lock.
 func (c *comparison) mendBucket(ctx context.Context, at location, listed *listedBucket) error {
-	empty, err := c.ix.Empty(at.bucket)
+	empty, err := c.index.Empty(at.bucket)
 	if err != nil {
 		return err
 	}
@@ -290,7 +290,7 @@ func (c *comparison) mendBucket(ctx context.Context, at location, listed *listed
 }
 
 // Lost returns the first 100 versions that the backend has lost, damaged or replaced by older ones.
-func (s *Store) Lost() ([]index.Name, error) { return s.ix.Lost(maxReported) }
+func (s *Store) Lost() ([]index.Name, error) { return s.index.Lost(maxReported) }
 
 // Foreign returns the first 100 names in the backend that the last comparison could not assign to a version.
 func (s *Store) Foreign() []string {
@@ -323,7 +323,7 @@ func (s *Store) LastSize() int64 { return s.lastSize.Load() }
 // GiveUp deletes all lost versions, and the foreign files of the last comparison. It writes a lost delete marker again,
 // or the deleted object would come back.
 func (s *Store) GiveUp(ctx context.Context) error {
-	lost, err := s.ix.Lost(math.MaxInt)
+	lost, err := s.index.Lost(math.MaxInt)
 	if err != nil {
 		return err
 	}
@@ -360,7 +360,7 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 	}
 
 	return s.locked(ctx, at, func() error {
-		o, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
+		o, err := s.index.Version(at.bucket, at.key, index.VersionID(at.version))
 		if err != nil || (o != nil && o.Envelope == generation) {
 			return err
 		}
@@ -370,7 +370,7 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 
 // giveUp deletes the lost version at a location, or writes its delete marker again. The caller holds its lock.
 func (s *Store) giveUp(ctx context.Context, at location) error {
-	old, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
+	old, err := s.index.Version(at.bucket, at.key, index.VersionID(at.version))
 	if err != nil {
 		return err
 	}
@@ -386,7 +386,7 @@ func (s *Store) giveUp(ctx context.Context, at location) error {
 
 	o := *old
 	o.Lost = false
-	o.Envelope, err = s.ix.Next()
+	o.Envelope, err = s.index.Next()
 	if err != nil {
 		return err
 	}

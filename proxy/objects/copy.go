@@ -30,7 +30,7 @@ func (s *Store) Copy(
 	defer unlock()
 
 	// The source may have changed before it was locked.
-	source, err := s.ix.Version(src.at.bucket, src.at.key, src.Object.VersionID())
+	source, err := s.index.Version(src.at.bucket, src.at.key, src.Object.VersionID())
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (s *Store) Copy(
 	src.Object = source
 
 	o := w.copyOf(source)
-	parts, err := s.ix.Parts(src.at.bucket, src.at.key, source)
+	parts, err := s.index.Parts(src.at.bucket, src.at.key, source)
 	if err != nil {
 		return nil, err
 	}

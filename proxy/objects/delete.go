@@ -28,7 +28,7 @@ type Deleted struct {
 // Delete deletes a version. Without an id, it deletes the object, or hides it behind a delete marker
 // if the bucket keeps versions. An object that does not exist is no error.
 func (s *Store) Delete(ctx context.Context, d Deletion) (Deleted, error) {
-	bucket, err := s.ix.Bucket(d.Bucket)
+	bucket, err := s.index.Bucket(d.Bucket)
 	if err != nil {
 		return Deleted{}, err
 	}
@@ -94,7 +94,7 @@ func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, 
 	if err := s.resolve(ctx, at); err != nil {
 		return nil, err
 	}
-	o, err := s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
+	o, err := s.index.Version(at.bucket, at.key, index.VersionID(at.version))
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, 
 		s.bury(c, at, 0, true)
 	}
 	if len(files) == 0 {
-		c := s.ix.Change()
+		c := s.index.Change()
 		keep(c)
 		return nil, c.Commit()
 	}

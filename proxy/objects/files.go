@@ -113,7 +113,7 @@ func (s *Store) finishStrays(ctx context.Context, at location) error {
 
 // reconcileBuried deletes those of the files that have arrived although their version was deleted afterwards.
 func (s *Store) reconcileBuried(ctx context.Context, at location, files []file) error {
-	deleted, err := s.ix.Deletion(at.Name())
+	deleted, err := s.index.Deletion(at.Name())
 	if err != nil {
 		return err
 	}

@@ -42,7 +42,7 @@ type Progress struct {
 //
 // The caller must keep other writers out of both stores. The calls of progress do not overlap.
 func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress)) error {
-	takeover, err := s.ix.Takeover()
+	takeover, err := s.index.Takeover()
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress))
 	}
 
 	// The copies keep their generations, which order the versions of a key.
-	dst.ix.Seen(s.ix.Last())
+	dst.index.Seen(s.index.Last())
 	if err := dst.CheckSound(ctx); err != nil && !errors.Is(err, ErrUnsound) {
 		return err
 	}
@@ -77,7 +77,7 @@ func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress))
 	}
 
 	// The index of dst has seen all writes, so it needs no listing to be complete.
-	return dst.ix.SetTakeover(time.Time{})
+	return dst.index.SetTakeover(time.Time{})
 }
 
 // CheckSound compares the index with the backend. It returns [ErrUnsound] if a version is lost or a file is foreign.
@@ -141,7 +141,7 @@ func (s *Store) mirror(ctx context.Context, dst *Store, done Progress, progress 
 // allBuckets returns the settings of all buckets by name.
 func (s *Store) allBuckets() (map[string]*index.Bucket, error) {
 	all := make(map[string]*index.Bucket)
-	err := s.ix.Buckets(func(name string, b *index.Bucket) bool {
+	err := s.index.Buckets(func(name string, b *index.Bucket) bool {
 		all[name] = b
 		return true
 	})
@@ -195,7 +195,7 @@ func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
 		return err
 	}
 	for name := range buckets {
-		_, err := s.ix.Bucket(name)
+		_, err := s.index.Bucket(name)
 		if errors.Is(err, index.ErrNoBucket) {
 			err = dst.DeleteBucket(ctx, name)
 		}
@@ -204,14 +204,14 @@ func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
 		}
 	}
 
-	return s.ix.EachDeletion(func(n index.Name) error {
+	return s.index.EachDeletion(func(n index.Name) error {
 		if exists, err := dst.exists(n); err != nil || exists {
 			return err
 		}
 
 		// The next write of dst makes the change durable.
-		c := dst.ix.Change()
-		c.PutDeletion(n, dst.ix.Last())
+		c := dst.index.Change()
+		c.PutDeletion(n, dst.index.Last())
 		return c.CommitLater()
 	})
 }
@@ -219,10 +219,10 @@ func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
 // exists reports whether the index has a version or a bucket.
 func (s *Store) exists(n index.Name) (bool, error) {
 	if n.Key != "" {
-		o, err := s.ix.Version(n.Bucket, n.Key, index.VersionID(n.Version))
+		o, err := s.index.Version(n.Bucket, n.Key, index.VersionID(n.Version))
 		return o != nil, err
 	}
-	b, err := s.ix.Bucket(n.Bucket)
+	b, err := s.index.Bucket(n.Bucket)
 	if errors.Is(err, index.ErrNoBucket) {
 		return false, nil
 	}
@@ -231,7 +231,7 @@ func (s *Store) exists(n index.Name) (bool, error) {
 
 // has reports whether s has a version that clients cannot tell from o. at may be a location in another store.
 func (s *Store) has(at location, o *index.Object) (bool, error) {
-	own, err := s.ix.Object(at.bucket, at.key, o.Generation)
+	own, err := s.index.Object(at.bucket, at.key, o.Generation)
 	if err != nil || own == nil {
 		return false, err
 	}
@@ -260,7 +260,7 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 	o := *v.Object
 	o.Stamp = ""
 	o.Deleting = false
-	o.Envelope, err = dst.ix.Next()
+	o.Envelope, err = dst.index.Next()
 	if err != nil {
 		return err
 	}
@@ -272,7 +272,7 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 
 	source := &watchedReader{Reader: content}
 	err = dst.locked(ctx, at, func() error {
-		old, err := dst.ix.Version(at.bucket, at.key, o.VersionID())
+		old, err := dst.index.Version(at.bucket, at.key, o.VersionID())
 		if err != nil {
 			return err
 		}

@@ -168,15 +168,15 @@ func (s *Store) keepPart(ctx context.Context, in *incomingPart) error {
 	}
 	defer unlock()
 
-	if _, err := s.ix.Upload(in.bucket, in.key, id); err != nil {
+	if _, err := s.index.Upload(in.bucket, in.key, id); err != nil {
 		return err
 	}
-	old, err := s.ix.UploadedPart(id, in.part.Number)
+	old, err := s.index.UploadedPart(id, in.part.Number)
 	if err != nil {
 		return err
 	}
 
-	c := s.ix.Change()
+	c := s.index.Change()
 	c.PutPart(id, in.part)
 	if err := c.Commit(); err != nil {
 		return err
@@ -213,7 +213,7 @@ func (s *Store) UploadVersion(bucket, key, id string) string {
 
 // completed returns the object that an upload has created, or nil.
 func (s *Store) completed(bucket, key, id string) (*index.Object, error) {
-	return s.ix.Find(bucket, key, func(o *index.Object) bool { return strings.HasSuffix(id, uploadEnding(o.ID)) })
+	return s.index.Find(bucket, key, func(o *index.Object) bool { return strings.HasSuffix(id, uploadEnding(o.ID)) })
 }
 
 // Complete creates the object of an upload from the parts that choose selects. It returns the existing
@@ -237,7 +237,7 @@ func (s *Store) Complete(ctx context.Context, w *Write, id string, choose Choose
 		return nil, err
 	}
 
-	all, err := s.ix.UploadedParts(u.ID)
+	all, err := s.index.UploadedParts(u.ID)
 	if err != nil {
 		return nil, err
 	}
@@ -250,7 +250,7 @@ func (s *Store) Complete(ctx context.Context, w *Write, id string, choose Choose
 		return nil, err
 	}
 
-	c := s.ix.Change()
+	c := s.index.Change()
 	c.DropUpload(w.Bucket, w.Key, u.ID, all)
 	if err := c.Commit(); err != nil {
 		return nil, err
@@ -275,7 +275,7 @@ func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen 
 	if err := s.resolveKey(ctx, w.Bucket, w.Key); err != nil {
 		return nil, err
 	}
-	current, err := s.ix.Version(w.Bucket, w.Key, o.VersionID())
+	current, err := s.index.Version(w.Bucket, w.Key, o.VersionID())
 	if err != nil {
 		return nil, err
 	}

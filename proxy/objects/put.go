@@ -71,7 +71,7 @@ func (s *Store) Begin(ctx context.Context, w *Write) error {
 		return err
 	}
 
-	bucket, err := s.ix.Bucket(w.Bucket)
+	bucket, err := s.index.Bucket(w.Bucket)
 	if err != nil {
 		return err
 	}
@@ -148,7 +148,7 @@ func (s *Store) putSealed(
 // hours to send the body.
 func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body, o *index.Object) (err error) {
 	// The envelope is sent before the content, so it needs a generation and the id of the object now.
-	o.Envelope, err = s.ix.Next()
+	o.Envelope, err = s.index.Next()
 	if err != nil {
 		return err
 	}

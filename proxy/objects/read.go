@@ -23,7 +23,7 @@ func (v *Version) Key() (bucket, key string) { return v.at.bucket, v.at.key }
 // Find returns a version of a key by its id, or the current one if id is "". If there is none, the error is ErrNoKey or
 // ErrNoVersion. For a delete marker, Find returns the version and ErrMarker.
 func (s *Store) Find(ctx context.Context, bucket, key, id string) (*Version, error) {
-	settings, err := s.ix.Bucket(bucket)
+	settings, err := s.index.Bucket(bucket)
 	if err != nil {
 		return nil, err
 	}
@@ -55,9 +55,9 @@ func (s *Store) Find(ctx context.Context, bucket, key, id string) (*Version, err
 // lookup returns the version of a key with an id, or the newest one if id is "". It returns nil if there is none.
 func (s *Store) lookup(bucket, key, id string) (*index.Object, error) {
 	if id == "" {
-		return s.ix.Newest(bucket, key)
+		return s.index.Newest(bucket, key)
 	}
-	return s.ix.Version(bucket, key, id)
+	return s.index.Version(bucket, key, id)
 }
 
 // Parts returns the parts of a multipart object. For other objects, it returns nil.
@@ -65,7 +65,7 @@ func (s *Store) Parts(v *Version) ([]seal.Part, error) {
 	if v.Object.PartCount == 0 {
 		return nil, nil
 	}
-	return s.ix.Parts(v.at.bucket, v.at.key, v.Object)
+	return s.index.Parts(v.at.bucket, v.at.key, v.Object)
 }
 
 // Refresh handles the error of a failed read of v. If another version has replaced v, in the index or in the backend,
@@ -108,7 +108,7 @@ func (s *Store) refreshLocked(ctx context.Context, v *Version, failed error) (ag
 
 // unchangedRow returns v as the index has it now. It returns nil if v was replaced, changed or deleted.
 func (s *Store) unchangedRow(v *Version) (*index.Object, error) {
-	known, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
+	known, err := s.index.Version(v.at.bucket, v.at.key, v.Object.VersionID())
 	if err != nil || known == nil || !known.Same(v.Object) {
 		return nil, err
 	}
@@ -126,7 +126,7 @@ func (s *Store) Open(ctx context.Context, v *Version, off, n int64) (io.ReadClos
 	if err != nil {
 		return nil, err
 	}
-	parts, err := s.ix.Parts(v.at.bucket, v.at.key, v.Object)
+	parts, err := s.index.Parts(v.at.bucket, v.at.key, v.Object)
 	if err != nil {
 		return nil, err
 	}

@@ -87,12 +87,12 @@ func (s *Store) reconcileListed(ctx context.Context, at location) error {
 func (s *Store) adopt(ctx context.Context, at location, files []file, how reconcileOptions) (found survey, err error) {
 	// The search takes long for a key with many versions.
 	if !how.rebuild {
-		found.known, err = s.ix.Version(at.bucket, at.key, index.VersionID(at.version))
+		found.known, err = s.index.Version(at.bucket, at.key, index.VersionID(at.version))
 		if err != nil {
 			return found, err
 		}
 	}
-	found.deleted, err = s.ix.Deletion(at.Name())
+	found.deleted, err = s.index.Deletion(at.Name())
 	if err != nil {
 		return found, err
 	}
@@ -124,8 +124,8 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 			continue
 		}
 
-		s.ix.Seen(written)
-		c := s.ix.Change()
+		s.index.Seen(written)
+		c := s.index.Change()
 		c.ReplaceObject(at.bucket, at.key, old, stored, parts)
 		if err := c.CommitLater(); err != nil {
 			return found, err
@@ -143,7 +143,7 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 // becomes a lost version. Otherwise, it is foreign.
 func (s *Store) reconcileUnreadable(at location, found *survey, f file, how reconcileOptions) error {
 	// Nothing authenticates the generation in the name. So it must not displace a row, or exceed the current epoch.
-	rival, err := s.ix.Object(at.bucket, at.key, f.generation)
+	rival, err := s.index.Object(at.bucket, at.key, f.generation)
 	if err != nil {
 		return err
 	}
@@ -159,8 +159,8 @@ func (s *Store) reconcileUnreadable(at location, found *survey, f file, how reco
 		Generation: f.generation, Envelope: f.generation, Version: at.version,
 		Size: max(f.size, 1), Modified: time.Now().UnixNano(), Lost: true,
 	}
-	s.ix.Seen(f.generation)
-	c := s.ix.Change()
+	s.index.Seen(f.generation)
+	c := s.index.Change()
 	c.ReplaceObject(at.bucket, at.key, found.known, o, nil)
 	found.known = o
 	return c.CommitLater()
@@ -206,7 +206,7 @@ func (s *Store) reconcileKnown(
 	deletedByOther := how.takeover && !o.Lost && len(found.outdated) == 0
 	o.Deleting = o.Deleting || how.deleted
 	if gone && (o.Deleting || deletedByOther) {
-		c := s.ix.Change()
+		c := s.index.Change()
 		c.DropObject(at.bucket, at.key, o)
 		s.bury(c, at, o.Generation, o.Deleting)
 		found.known = nil
@@ -252,7 +252,7 @@ func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost boo
 		}
 	}
 
-	c := s.ix.Change()
+	c := s.index.Change()
 	c.MarkObject(at.bucket, at.key, o, lost, stamp)
 	return c.CommitLater()
 }
@@ -262,7 +262,7 @@ func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost boo
 func (s *Store) bury(c *index.Change, at location, generation uint64, sure bool) {
 	upTo := generation - 1
 	if sure {
-		upTo = s.ix.Last()
+		upTo = s.index.Last()
 	}
 	c.PutDeletion(at.Name(), upTo)
 }
@@ -294,7 +294,7 @@ func (s *Store) reconcileBucket(
 
 	deletedByOther := how.takeover && len(outdated) == 0
 	if gone && (how.deleted || deletedByOther) {
-		c := s.ix.Change()
+		c := s.index.Change()
 		c.DropBucket(at.bucket)
 		s.bury(c, at, found.known.Generation, how.deleted)
 		found.known = nil
@@ -309,11 +309,11 @@ func (s *Store) reconcileBucket(
 func (s *Store) adoptBucket(
 	ctx context.Context, at location, files []file,
 ) (found bucketSurvey, outdated []uint64, err error) {
-	found.known, err = s.ix.Bucket(at.bucket)
+	found.known, err = s.index.Bucket(at.bucket)
 	if err != nil && !errors.Is(err, index.ErrNoBucket) {
 		return found, nil, err
 	}
-	deleted, err := s.ix.Deletion(at.Name())
+	deleted, err := s.index.Deletion(at.Name())
 	if err != nil {
 		return found, nil, err
 	}
@@ -338,8 +338,8 @@ func (s *Store) adoptBucket(
 			continue
 		}
 
-		s.ix.Seen(stored.Generation)
-		c := s.ix.Change()
+		s.index.Seen(stored.Generation)
+		c := s.index.Change()
 		c.PutBucket(at.bucket, stored)
 		if err := c.CommitLater(); err != nil {
 			return found, nil, err

@@ -74,7 +74,7 @@ type Epoch func(ctx context.Context) (first, number uint64, err error)
 type Store struct {
 	backend upstream.ObjectBackend
 	keys    *seal.Keys
-	ix      *index.Index
+	index   *index.Index
 	dir     string
 	log     *zap.Logger
 	locks   keyLocks
@@ -119,7 +119,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	s := &Store{
 		backend: c.Backend,
 		keys:    c.Keys,
-		ix:      ix,
+		index:   ix,
 		dir:     c.Dir,
 		log:     c.Log,
 		epoch:   epochGuard{ask: c.Epoch, fresh: epochCheckInterval, first: first, number: number},
@@ -140,7 +140,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 func (s *Store) takeOver(ctx context.Context) error {
 	// In the first epoch, nobody else can have written anything.
 	if s.epoch.number > 1 {
-		if err := s.ix.SetTakeover(s.opened); err != nil {
+		if err := s.index.SetTakeover(s.opened); err != nil {
 			return err
 		}
 	}
@@ -148,10 +148,10 @@ func (s *Store) takeOver(ctx context.Context) error {
 }
 
 // Damaged reports whether the index is damaged. Open the store again to rebuild the index.
-func (s *Store) Damaged() bool { return s.ix.Damaged() }
+func (s *Store) Damaged() bool { return s.index.Damaged() }
 
 // Close closes the store. No other method may run during or after Close.
-func (s *Store) Close() error { return s.ix.Close() }
+func (s *Store) Close() error { return s.index.Close() }
 
 // Tidy cleans up after crashes and clients. It checks writes with an unknown result, and removes forgotten uploads. In
 // its first call and then once a day, it also calls [Store.Compare]. Call it every few minutes.

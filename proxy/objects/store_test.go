@@ -283,7 +283,7 @@ func TestDeleteBucketWhileCompleting(t *testing.T) {
 	if err := <-deleted; err != nil {
 		t.Error(err)
 	}
-	if _, err := s.ix.Upload("bucket", "key", u.ID); !errors.Is(err, index.ErrNoUpload) {
+	if _, err := s.index.Upload("bucket", "key", u.ID); !errors.Is(err, index.ErrNoUpload) {
 		t.Errorf("the upload: %v", err)
 	}
 }

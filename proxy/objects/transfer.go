@@ -8,7 +8,7 @@ import (
 
 // transfer is a request to the backend whose body is written with Write.
 type transfer struct {
-	w      *io.PipeWriter
+	pipe   *io.PipeWriter
 	size   int64
 	done   chan error
 	result error
@@ -19,7 +19,7 @@ type transfer struct {
 // close.
 func startTransfer(put func(io.Reader) error) *transfer {
 	r, w := io.Pipe()
-	t := &transfer{w: w, done: make(chan error, 1)}
+	t := &transfer{pipe: w, done: make(chan error, 1)}
 	go func() {
 		err := put(r)
 		if err != nil {
@@ -33,14 +33,14 @@ func startTransfer(put func(io.Reader) error) *transfer {
 }
 
 func (t *transfer) Write(b []byte) (int, error) {
-	n, err := t.w.Write(b)
+	n, err := t.pipe.Write(b)
 	t.size += int64(n)
 	return n, err
 }
 
 // close ends the body and waits for the backend.
 func (t *transfer) close() error {
-	t.w.Close()
+	t.pipe.Close()
 	return t.wait()
 }
 
@@ -50,7 +50,7 @@ func (t *transfer) abort(err error) error {
 		return err
 	}
 
-	t.w.CloseWithError(fmt.Errorf("the client's upload failed: %w", errAborted))
+	t.pipe.CloseWithError(fmt.Errorf("the client's upload failed: %w", errAborted))
 	if result := t.wait(); result != nil && !errors.Is(result, errAborted) {
 		return result
 	}

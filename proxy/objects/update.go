@@ -14,7 +14,7 @@ import (
 // version keeps its id, its time and its place among the versions of its key.
 func (s *Store) SetHeaders(ctx context.Context, v *Version, change func(map[string]string) map[string]string) error {
 	return s.locked(ctx, v.at, func() error {
-		old, err := s.ix.Version(v.at.bucket, v.at.key, v.Object.VersionID())
+		old, err := s.index.Version(v.at.bucket, v.at.key, v.Object.VersionID())
 		switch {
 		case err != nil:
 			return err
@@ -45,7 +45,7 @@ func (s *Store) rewrite(ctx context.Context, v *Version, headers map[string]stri
 	o.Headers = headers
 	o.Stamp = ""
 	o.Deleting = false
-	o.Envelope, err = s.ix.Next()
+	o.Envelope, err = s.index.Next()
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 	o.ID = key.ID()
 	o.Header = key.Header()
 	o.Version = w.version
-	o.Envelope, err = s.ix.Next()
+	o.Envelope, err = s.index.Next()
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 
 	release := s.keepBucket(w.Bucket)
 	defer release()
-	if _, err := s.ix.Bucket(w.Bucket); err != nil {
+	if _, err := s.index.Bucket(w.Bucket); err != nil {
 		return nil, err
 	}
 
@@ -71,32 +71,34 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 		return nil, err
 	}
 
-	c := s.ix.Change()
+	c := s.index.Change()
 	c.PutUpload(w.Bucket, w.Key, u)
 	return u, c.Commit()
 }
 
 // Upload returns an unfinished upload.
 func (s *Store) Upload(bucket, key, id string) (*index.Upload, error) {
-	if _, err := s.ix.Bucket(bucket); err != nil {
+	if _, err := s.index.Bucket(bucket); err != nil {
 		return nil, err
 	}
 	if !IsVersionID(id) {
 		return nil, index.ErrNoUpload
 	}
-	return s.ix.Upload(bucket, key, id)
+	return s.index.Upload(bucket, key, id)
 }
 
 // UploadedParts returns the acknowledged parts of an upload.
-func (s *Store) UploadedParts(u *index.Upload) ([]index.Part, error) { return s.ix.UploadedParts(u.ID) }
+func (s *Store) UploadedParts(u *index.Upload) ([]index.Part, error) {
+	return s.index.UploadedParts(u.ID)
+}
 
 // Uploads returns a page of the unfinished uploads in a bucket, ordered by key and then by start. If id is not "", the
 // page begins after the upload id of the key q.After.
 func (s *Store) Uploads(bucket string, q index.Query, id string) (index.Page, error) {
-	if _, err := s.ix.Bucket(bucket); err != nil {
+	if _, err := s.index.Bucket(bucket); err != nil {
 		return index.Page{}, err
 	}
-	return s.ix.Uploads(bucket, q, id)
+	return s.index.Uploads(bucket, q, id)
 }
 
 // AbortUpload removes an upload and its parts.
@@ -124,11 +126,11 @@ func (s *Store) endUpload(ctx context.Context, bucket, key string, u *index.Uplo
 		return err
 	}
 
-	parts, err := s.ix.UploadedParts(u.ID)
+	parts, err := s.index.UploadedParts(u.ID)
 	if err != nil {
 		return err
 	}
-	c := s.ix.Change()
+	c := s.index.Change()
 	c.DropUpload(bucket, key, u.ID, parts)
 	if err := c.Commit(); err != nil {
 		return err
@@ -138,7 +140,7 @@ func (s *Store) endUpload(ctx context.Context, bucket, key string, u *index.Uplo
 
 // endUploads ends the uploads that match accepts.
 func (s *Store) endUploads(ctx context.Context, match func(bucket string, u *index.Upload) bool) error {
-	return s.ix.EachUpload(func(bucket, key string, u *index.Upload) error {
+	return s.index.EachUpload(func(bucket, key string, u *index.Upload) error {
 		if !match(bucket, u) {
 			return nil
 		}
@@ -178,8 +180,8 @@ func spoolOf(dir string, id seal.ID) string { return filepath.Join(dir, "spool",
 // first upload.
 func (s *Store) cleanSpool() error {
 	known := make(map[string]bool)
-	err := s.ix.EachUpload(func(_, _ string, u *index.Upload) error {
-		parts, err := s.ix.UploadedParts(u.ID)
+	err := s.index.EachUpload(func(_, _ string, u *index.Upload) error {
+		parts, err := s.index.UploadedParts(u.ID)
 		for _, part := range parts {
 			known[part.Spool] = true
 		}

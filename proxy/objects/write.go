@@ -37,7 +37,7 @@ func (s *Store) replace(
 func (s *Store) replaceLocked(
 	ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do storageFunc,
 ) error {
-	bucket, err := s.ix.Bucket(w.Bucket)
+	bucket, err := s.index.Bucket(w.Bucket)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func (s *Store) replaceLocked(
 	}
 
 	o.Version = at.version
-	o.Generation, err = s.ix.Next()
+	o.Generation, err = s.index.Next()
 	if err != nil {
 		return err
 	}
@@ -74,7 +74,7 @@ func (s *Store) replaceLocked(
 
 // checkWrite calls the check of w with the newest version of its key, and returns this version or nil.
 func (s *Store) checkWrite(w *Write) (newest *index.Object, err error) {
-	newest, err = s.ix.Newest(w.Bucket, w.Key)
+	newest, err = s.index.Newest(w.Bucket, w.Key)
 	if err != nil || w.Check == nil {
 		return newest, err
 	}
@@ -88,7 +88,7 @@ func (s *Store) replacedVersion(at location, newest *index.Object) (*index.Objec
 	case newest == nil, newest.Version == at.version:
 		return newest, nil
 	case at.version == "":
-		return s.ix.Version(at.bucket, at.key, index.NullVersion)
+		return s.index.Version(at.bucket, at.key, index.NullVersion)
 	default:
 		return nil, nil
 	}
@@ -135,7 +135,7 @@ func (s *Store) write(
 		return err
 	}
 	intent := index.Intent{Name: at.Name(), File: generation}
-	if err := s.ix.Begin(at.name, intent); err != nil {
+	if err := s.index.Begin(at.name, intent); err != nil {
 		return err
 	}
 
@@ -150,7 +150,7 @@ func (s *Store) write(
 		return err
 	}
 
-	c := s.ix.Change()
+	c := s.index.Change()
 	keep(c)
 	c.Resolve(at.name)
 	return c.Commit()
@@ -158,7 +158,7 @@ func (s *Store) write(
 
 // resolveFailed tries to find out whether the backend has accepted a write that has just failed.
 func (s *Store) resolveFailed(ctx context.Context, at location, intent index.Intent) {
-	s.ix.MarkUnresolved(at.name, intent)
+	s.index.MarkUnresolved(at.name, intent)
 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), resolveTimeout)
 	defer cancel()
@@ -170,7 +170,7 @@ func (s *Store) resolveFailed(ctx context.Context, at location, intent index.Int
 // resolve asks the backend for the result of an unfinished write, and corrects the index. The caller holds the lock of
 // the key, or of the bucket.
 func (s *Store) resolve(ctx context.Context, at location) error {
-	intent, ok := s.ix.Unresolved(at.name)
+	intent, ok := s.index.Unresolved(at.name)
 	if !ok {
 		return nil
 	}
@@ -187,7 +187,7 @@ func (s *Store) resolve(ctx context.Context, at location) error {
 		return fmt.Errorf("resolving an unfinished write: %w", err)
 	}
 
-	c := s.ix.Change()
+	c := s.index.Change()
 	c.Resolve(at.name)
 	return c.Commit()
 }
@@ -231,7 +231,7 @@ func (s *Store) resolveBeforeListing(ctx context.Context, bucket string) error {
 
 // resolveMatching resolves the unfinished writes that match accepts.
 func (s *Store) resolveMatching(ctx context.Context, match func(index.Intent) bool) error {
-	unresolved := s.ix.AllUnresolved(match)
+	unresolved := s.index.AllUnresolved(match)
 	for _, name := range slices.Sorted(maps.Keys(unresolved)) {
 		intent := unresolved[name]
 		at := location{bucket: intent.Bucket, key: intent.Key, version: intent.Version, name: name}

@@ -11,14 +11,14 @@ import (
 
 // Change is a set of rows that become durable together. Commit returns the first error of all methods.
 type Change struct {
-	ix       *Index
-	b        *pebble.Batch
+	index    *Index
+	batch    *pebble.Batch
 	resolved []string
 	err      error
 }
 
 // Change begins a change, which the caller must commit.
-func (ix *Index) Change() *Change { return &Change{ix: ix, b: ix.db.NewBatch()} }
+func (ix *Index) Change() *Change { return &Change{index: ix, batch: ix.db.NewBatch()} }
 
 // set adds a row with the sealed value v.
 func (c *Change) set(key []byte, v any) {
@@ -32,15 +32,15 @@ func (c *Change) set(key []byte, v any) {
 	}
 
 	// The nonce has room for the ciphertext, which follows it.
-	aead := c.ix.aead
+	aead := c.index.aead
 	nonce := make([]byte, aead.NonceSize(), aead.NonceSize()+len(plain)+aead.Overhead())
 	rand.Read(nonce)
-	c.err = c.b.Set(key, aead.Seal(nonce, nonce, plain, key), nil)
+	c.err = c.batch.Set(key, aead.Seal(nonce, nonce, plain, key), nil)
 }
 
 func (c *Change) delete(key []byte) {
 	if c.err == nil {
-		c.err = c.b.Delete(key, nil)
+		c.err = c.batch.Delete(key, nil)
 	}
 }
 
@@ -118,11 +118,11 @@ func (c *Change) CommitLater() error { return c.finish(pebble.NoSync) }
 
 // finish commits the batch, and then forgets the intents that the change has resolved.
 func (c *Change) finish(options *pebble.WriteOptions) error {
-	defer c.b.Close()
+	defer c.batch.Close()
 	if c.err != nil {
 		return c.err
 	}
-	if err := c.b.Commit(options); err != nil {
+	if err := c.batch.Commit(options); err != nil {
 		return fmt.Errorf("writing the endpoint's index: %w", err)
 	}
 
@@ -130,10 +130,10 @@ func (c *Change) finish(options *pebble.WriteOptions) error {
 	if len(c.resolved) == 0 {
 		return nil
 	}
-	c.ix.mu.Lock()
-	defer c.ix.mu.Unlock()
+	c.index.mu.Lock()
+	defer c.index.mu.Unlock()
 	for _, name := range c.resolved {
-		delete(c.ix.intents, name)
+		delete(c.index.intents, name)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (s *chunkSigner) verify(kind, body, got string) error {
 // It returns the bytes of a chunk before its signature is verified. So the caller must not make them visible before
 // io.EOF.
 type ChunkReader struct {
-	r        *bufio.Reader
+	source   *bufio.Reader
 	signer   *chunkSigner // nil: chunks are not signed
 	trailing bool         // a trailer follows the last chunk
 
@@ -61,7 +61,7 @@ type ChunkReader struct {
 // NewChunkReader decodes the body of a request whose payload is Chunked.
 func NewChunkReader(r io.Reader, p Payload) *ChunkReader {
 	c := &ChunkReader{
-		r:        bufio.NewReaderSize(r, 64<<10),
+		source:   bufio.NewReaderSize(r, 64<<10),
 		signer:   p.signer,
 		trailing: p.Kind != SignedChunks,
 		trailer:  make(map[string]string),
@@ -89,7 +89,7 @@ func (c *ChunkReader) Read(b []byte) (int, error) {
 		return 0, nil
 	}
 
-	n, err := c.r.Read(b[:min(int64(len(b)), c.left)])
+	n, err := c.source.Read(b[:min(int64(len(b)), c.left)])
 	c.left -= int64(n)
 	if c.sum != nil {
 		c.sum.Write(b[:n])
@@ -158,7 +158,7 @@ func (c *ChunkReader) endChunk() error {
 // Some clients omit the empty line if there is no trailer. minio-go ends the lines of its trailer with LF alone, and
 // adds empty lines.
 func (c *ChunkReader) end() error {
-	rest, err := io.ReadAll(io.LimitReader(c.r, maxTrailer+1))
+	rest, err := io.ReadAll(io.LimitReader(c.source, maxTrailer+1))
 	if err != nil {
 		return cut(err)
 	}
@@ -199,7 +199,7 @@ func (c *ChunkReader) end() error {
 func (c *ChunkReader) line() (string, error) {
 	var b []byte
 	for {
-		part, err := c.r.ReadSlice('\n')
+		part, err := c.source.ReadSlice('\n')
 		b = append(b, part...)
 		if len(b) > maxChunkLine {
 			return "", errIncompleteBody
