@@ -132,6 +132,7 @@ func TestFaults(t *testing.T) {
 		{"variable", minimal + "[[folder]]\npath = '$HOME/a'\n", ":6:1: folder[0].path: \"$HOME/a\": variables are not replaced"},
 		{"other home", minimal + "[[folder]]\npath = '~bob/a'\n", ":6:1: folder[0].path: "},
 		{"name", "[[target]]\nname = 'a/b'\npath = '/a'\n", ":2:1: target[0].name: "},
+		{"former name of [s3]", minimal + "[gateway]\nlisten = '127.0.0.1:1'\n", ":5:2: gateway: unknown key"},
 		{"listen", minimal + "[s3]\nlisten = ':9000'\n", ":6:1: s3.listen: "},
 		{"port", minimal + "[s3]\nlisten = 'localhost:http'\n", "the port must be a number"},
 		{"plain", minimal + "[s3]\nlisten = '192.168.1.2:9000'\nkey = [{access_key = 'abc', secret_file = '/s'}]\n", ":6:1: s3.listen: \"192.168.1.2:9000\" can be reached"},
