@@ -26,11 +26,11 @@ type Baseline struct {
 	Partial bool     // the last backup scanned only the touched paths
 	Differs []string // absolute paths that the last backup found changed; each includes all paths below it
 
-	snapshot string // ID; empty: the next backup scans everything
-	store    weak.Pointer[store.Store]
-	losses   int           // [store.Store.Losses] before the scan
-	chooses  scan.Options  // the rules that chose the files
-	found    report.Report // what is wrong with the files
+	snapshot  string // ID; empty: the next backup scans everything
+	store     weak.Pointer[store.Store]
+	losses    int           // [store.Store.Losses] before the scan
+	selection scan.Options  // the rules that chose the files
+	found     report.Report // what is wrong with the files
 }
 
 // errNeedsFullScan means that the result of a partial scan must not be published.
@@ -38,22 +38,22 @@ var errNeedsFullScan = errors.New("the whole source must be scanned")
 
 // touchedPaths returns the paths that the run scans, or nil if it must scan everything.
 func (x *run) touchedPaths() []string {
-	b := x.o.Baseline
-	if b == nil || x.o.Touched == nil || x.o.RereadAll || x.o.Losses.Accept {
+	b := x.options.Baseline
+	if b == nil || x.options.Touched == nil || x.options.RereadAll || x.options.Losses.Accept {
 		return nil
 	}
 
 	// Untouched directories are not read, so the repository must still have all their data.
 	sameParent := x.parent != nil && x.parent.ID == b.snapshot && !x.parent.Single
-	nothingLost := b.store.Value() == x.r.Store && b.losses == x.losses && x.p.LostPacks == 0
-	if !sameParent || !nothingLost || !reflect.DeepEqual(b.chooses, x.o.chooses()) {
+	nothingLost := b.store.Value() == x.repo.Store && b.losses == x.losses && x.publisher.LostPacks == 0
+	if !sameParent || !nothingLost || !reflect.DeepEqual(b.selection, x.options.selection()) {
 		return nil
 	}
 
 	paths := []string{}
-	for _, path := range x.o.Touched {
+	for _, path := range x.options.Touched {
 		path = filepath.ToSlash(path)
-		if !strings.HasPrefix(path, strings.TrimSuffix(x.o.Path, "/")+"/") {
+		if !strings.HasPrefix(path, strings.TrimSuffix(x.options.Path, "/")+"/") {
 			return nil
 		}
 		paths = append(paths, path)
@@ -71,16 +71,16 @@ func (x *run) touchedPaths() []string {
 // compare finds the paths that the scan has found changed. It makes the result of a partial scan describe the whole
 // source, or returns errNeedsFullScan.
 func (x *run) compare(ctx context.Context, res *scan.Result) error {
-	x.differs = []string{x.o.Path}
-	if x.o.Baseline == nil || x.parent == nil || res.Single {
+	x.differs = []string{x.options.Path}
+	if x.options.Baseline == nil || x.parent == nil || res.Single {
 		return nil
 	}
 
 	partial := x.touched != nil
-	read := func(id chunk.ID) ([]byte, error) { return x.r.Store.NodeData(ctx, id) }
+	read := func(id chunk.ID) ([]byte, error) { return x.repo.Store.NodeData(ctx, id) }
 	difference, err := res.Since(&x.parent.Root, partial, read)
 	if err != nil {
-		x.r.Log.Warn("the changes since the last backup cannot be listed", zap.Error(err))
+		x.repo.Log.Warn("the changes since the last backup cannot be listed", zap.Error(err))
 	} else {
 		x.differs = difference.Paths
 	}
@@ -109,9 +109,9 @@ func (x *run) addUntouched(res *scan.Result, more report.Statistics) {
 	res.Users = merged(x.parent.Users, res.Users)
 	res.Groups = merged(x.parent.Groups, res.Groups)
 
-	examined := scan.Examined(x.o.Path, x.touched)
+	examined := scan.Examined(x.options.Path, x.touched)
 	examinedFile := func(f report.FileError) bool { return examined(f.Path) }
-	found := &x.o.Baseline.found
+	found := &x.options.Baseline.found
 	kept := report.Report{
 		Failed:   slices.DeleteFunc(slices.Clone(found.Failed), examinedFile),
 		Warnings: slices.DeleteFunc(slices.Clone(found.Warnings), examinedFile),
@@ -137,7 +137,7 @@ func merged(older, newer map[uint32]string) map[uint32]string {
 
 // remember updates the baseline with the result of the run.
 func (x *run) remember(s *snapshot.Snapshot, rep *report.Report, err error) {
-	b := x.o.Baseline
+	b := x.options.Baseline
 	if b == nil {
 		return
 	}
@@ -149,8 +149,8 @@ func (x *run) remember(s *snapshot.Snapshot, rep *report.Report, err error) {
 	}
 
 	b.snapshot = s.ID
-	b.store = weak.Make(x.r.Store)
+	b.store = weak.Make(x.repo.Store)
 	b.losses = x.losses
-	b.chooses = x.o.chooses()
+	b.selection = x.options.selection()
 	b.found = report.Report{Failed: rep.Failed, Warnings: rep.Warnings, Busy: rep.Busy, InCloud: rep.InCloud}
 }

@@ -54,17 +54,17 @@ type foreignEntry struct {
 
 // importer imports snapshots, and remembers the files and directories that are already here.
 type importer struct {
-	to       *snapshot.Catalog
-	from     foreign
-	run      *snapshot.Publisher
-	in       *scan.Intake
-	log      report.Log
-	progress func(report.Progress)
-	started  time.Time
-	rep      ImportReport
-	stat     report.Statistics // of the current snapshot
-	dirs     map[string]knownDir
-	files    map[string]content
+	to        *snapshot.Catalog
+	from      foreign
+	publisher *snapshot.Publisher
+	intake    *scan.Intake
+	log       report.Log
+	progress  func(report.Progress)
+	started   time.Time
+	result    ImportReport
+	stats     report.Statistics // of the current snapshot
+	dirs      map[string]knownDir
+	files     map[string]content
 }
 
 // knownDir is a directory that is already stored here, with the size of its content.
@@ -90,16 +90,16 @@ func contentOf(e *tree.Entry) content {
 func importSnapshots(ctx context.Context, from foreign, there []*foreignSnapshot, to *snapshot.Catalog, progress func(report.Progress)) (ImportReport, error) {
 	b := &importer{to: to, from: from, progress: progress, started: time.Now(), dirs: make(map[string]knownDir), files: make(map[string]content)}
 	err := b.all(upstream.LongTask(ctx), there)
-	b.rep.Failed = b.log.Report(report.Statistics{}).Failed
-	return b.rep, err
+	b.result.Failed = b.log.Report(report.Statistics{}).Failed
+	return b.result, err
 }
 
 func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error) {
-	if b.run, err = b.to.Begin(ctx); err != nil {
+	if b.publisher, err = b.to.Begin(ctx); err != nil {
 		return err
 	}
 	known := make(map[string]*snapshot.Snapshot)
-	for _, s := range b.run.All {
+	for _, s := range b.publisher.All {
 		known[s.Origin] = s
 	}
 	if err := b.seed(ctx, there, known); err != nil {
@@ -107,9 +107,9 @@ func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error
 	}
 	for _, f := range there {
 		if s := known[f.Origin]; s != nil {
-			b.rep.Present++
+			b.result.Present++
 			if s.Partial && !f.Partial {
-				b.rep.Partial = append(b.rep.Partial, s.ID)
+				b.result.Partial = append(b.result.Partial, s.ID)
 			}
 			continue
 		}
@@ -118,7 +118,7 @@ func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error
 			return fmt.Errorf("snapshot of %s: %w", f.Time.Local().Format(time.DateTime), err)
 		}
 		known[f.Origin] = s
-		b.rep.Snapshots = append(b.rep.Snapshots, s)
+		b.result.Snapshots = append(b.result.Snapshots, s)
 	}
 	return nil
 }
@@ -190,45 +190,45 @@ func (b *importer) reconcile(ctx context.Context, there *foreignEntry, here *tre
 }
 
 func (b *importer) snapshot(ctx context.Context, f *foreignSnapshot) (*snapshot.Snapshot, error) {
-	b.stat = report.Statistics{}
+	b.stats = report.Statistics{}
 	failures := b.log.Failures()
-	b.in = scan.NewIntake(ctx, b.to.Store)
+	b.intake = scan.NewIntake(ctx, b.to.Store)
 	top := f.top.Entry
 	if err := top.FitXattrs(); err != nil {
 		b.log.Failed("/", err)
 	}
-	b.in.Fail(b.dir(b.in.Context(), "", &f.top, &top))
-	if err := b.in.Finish(); err != nil {
+	b.intake.Fail(b.dir(b.intake.Context(), "", &f.top, &top))
+	if err := b.intake.Finish(); err != nil {
 		return nil, err
 	}
 	s := f.Snapshot
-	b.stat.Added, b.stat.Uploaded, b.stat.Packs = b.in.Added(), b.in.Uploaded(), b.in.Packs()
-	s.Root, s.Stats, s.Partial = top, b.stat, s.Partial || b.log.Failures() > failures
-	if err := b.run.Publish(ctx, &s); err != nil {
+	b.stats.Added, b.stats.Uploaded, b.stats.Packs = b.intake.Added(), b.intake.Uploaded(), b.intake.Packs()
+	s.Root, s.Stats, s.Partial = top, b.stats, s.Partial || b.log.Failures() > failures
+	if err := b.publisher.Publish(ctx, &s); err != nil {
 		return nil, err
 	}
-	b.rep.Files += b.stat.Files
-	b.rep.Bytes += b.stat.Bytes
-	b.rep.Read += b.stat.Read
-	b.rep.Uploaded += b.stat.Uploaded
+	b.result.Files += b.stats.Files
+	b.result.Bytes += b.stats.Bytes
+	b.result.Read += b.stats.Read
+	b.result.Uploaded += b.stats.Uploaded
 	return &s, nil
 }
 
 // dir imports a directory with everything below it, and sets Subtree, Size and Count of e.
 func (b *importer) dir(ctx context.Context, path string, there *foreignEntry, e *tree.Entry) error {
-	b.stat.Dirs++
+	b.stats.Dirs++
 	if known, ok := b.dirs[there.key]; ok && e.Flags&tree.Missing == 0 {
 		e.Subtree, e.Size, e.Count = known.id, known.size, known.count
-		b.stat.Bytes += known.size
-		b.stat.Files += known.files
-		b.stat.Unchanged += known.files
-		b.stat.Dirs += known.dirs
-		b.stat.Others += known.others
+		b.stats.Bytes += known.size
+		b.stats.Files += known.files
+		b.stats.Unchanged += known.files
+		b.stats.Dirs += known.dirs
+		b.stats.Others += known.others
 		return ctx.Err()
 	}
-	before := b.stat
+	before := b.stats
 	if b.progress != nil {
-		b.progress(report.Progress{Phase: "import", Started: b.started, Files: b.rep.Files + b.stat.Files, Bytes: b.rep.Bytes + b.stat.Bytes, Current: path})
+		b.progress(report.Progress{Phase: "import", Started: b.started, Files: b.result.Files + b.stats.Files, Bytes: b.result.Bytes + b.stats.Bytes, Current: path})
 	}
 	var entries []foreignEntry
 	var err error
@@ -254,11 +254,11 @@ func (b *importer) dir(ctx context.Context, path string, there *foreignEntry, e 
 			return err
 		}
 	}
-	if err := b.in.Dir(e, out); err != nil {
+	if err := b.intake.Dir(e, out); err != nil {
 		return err
 	}
 	if b.log.Failures() == failures && e.Flags&tree.Missing == 0 {
-		b.dirs[there.key] = knownDir{e.Subtree, e.Size, e.Count, b.stat.Files - before.Files, b.stat.Dirs - before.Dirs, b.stat.Others - before.Others}
+		b.dirs[there.key] = knownDir{e.Subtree, e.Size, e.Count, b.stats.Files - before.Files, b.stats.Dirs - before.Dirs, b.stats.Others - before.Others}
 	}
 	return nil
 }
@@ -268,11 +268,11 @@ func (b *importer) entry(ctx context.Context, path string, there *foreignEntry, 
 	case tree.Dir:
 		return b.dir(ctx, path, there, e)
 	case tree.File:
-		b.stat.Files++
-		b.stat.Bytes += e.Size
+		b.stats.Files++
+		b.stats.Bytes += e.Size
 		return b.file(ctx, path, there, e)
 	}
-	b.stat.Others++
+	b.stats.Others++
 	return ctx.Err()
 }
 
@@ -283,13 +283,13 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 	if known, ok := b.files[there.key]; ok {
 		e.Content = known.ids
 		e.Flags |= known.flags
-		b.stat.Unchanged++
+		b.stats.Unchanged++
 		return ctx.Err()
 	}
-	src := &watched{r: b.from.open(ctx, there)}
-	b.stat.New++
-	err := b.in.File(e, src)
-	b.stat.Read += src.n
+	src := &trackingReader{r: b.from.open(ctx, there)}
+	b.stats.New++
+	err := b.intake.File(e, src)
+	b.stats.Read += src.n
 	switch {
 	case err == nil:
 		b.files[there.key] = contentOf(e)
@@ -300,20 +300,20 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 		return err // the data could not be stored
 	}
 	b.log.Failed(path, err)
-	b.stat.Bytes -= e.Size
+	b.stats.Bytes -= e.Size
 	e.Flags |= tree.Missing
 	e.Content, e.Holes, e.Size = nil, nil, 0
 	return nil
 }
 
-// watched remembers read errors, so that the caller can distinguish them from write errors.
-type watched struct {
+// trackingReader remembers read errors, so that the caller can distinguish them from write errors.
+type trackingReader struct {
 	r   io.Reader
 	n   int64
 	err error
 }
 
-func (w *watched) Read(p []byte) (int, error) {
+func (w *trackingReader) Read(p []byte) (int, error) {
 	n, err := w.r.Read(p)
 	w.n += int64(n)
 	if err != nil && err != io.EOF {

@@ -24,11 +24,11 @@ import (
 // ResticBackend opens the files of a restic repository in a backend.
 func ResticBackend(b upstream.Backend) restic.Files { return resticBackend{b} }
 
-type resticBackend struct{ b upstream.Backend }
+type resticBackend struct{ backend upstream.Backend }
 
 // Get implements [restic.Files].
 func (r resticBackend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, error) {
-	body, _, err := r.b.Get(ctx, name, off, n)
+	body, _, err := r.backend.Get(ctx, name, off, n)
 	if errors.Is(err, upstream.ErrNotExist) {
 		err = fmt.Errorf("%w: %w", restic.ErrNotExist, err)
 	}
@@ -37,7 +37,7 @@ func (r resticBackend) Get(ctx context.Context, name string, off, n int64) (io.R
 
 // List implements [restic.Files].
 func (r resticBackend) List(ctx context.Context, folder string, fn func(string) error) error {
-	return r.b.List(ctx, folder, "", func(i upstream.Info) error { return fn(i.Name) })
+	return r.backend.List(ctx, folder, "", func(i upstream.Info) error { return fn(i.Name) })
 }
 
 // ImportRestic copies the snapshots of a restic repository, with their times, hosts and tags. Each path of a snapshot becomes
@@ -55,10 +55,10 @@ func ImportRestic(ctx context.Context, from *restic.Repo, to *snapshot.Catalog, 
 	return rep, nil
 }
 
-type fromRestic struct{ r *restic.Repo }
+type fromRestic struct{ repo *restic.Repo }
 
 func (f *fromRestic) snapshots(ctx context.Context, source func(string) string) (out []*foreignSnapshot, err error) {
-	all, err := f.r.Snapshots(ctx)
+	all, err := f.repo.Snapshots(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -158,7 +158,7 @@ type resticDir struct {
 
 func (f *fromRestic) dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, error) {
 	d, _ := e.from.(resticDir)
-	nodes, err := f.r.Tree(ctx, d.id)
+	nodes, err := f.repo.Tree(ctx, d.id)
 	if err != nil {
 		return nil, err
 	}
@@ -193,7 +193,7 @@ func (f *fromRestic) entry(n *restic.Node) (foreignEntry, bool) {
 		h := sha256.New()
 		for _, id := range n.Content {
 			h.Write(id[:])
-			size, _ := f.r.Size(id)
+			size, _ := f.repo.Size(id)
 			e.Size += size
 		}
 		e.key, e.from = hex.EncodeToString(h.Sum(nil)), n.Content
@@ -227,13 +227,13 @@ func timeOf(t time.Time) tree.Time {
 }
 
 func (f *fromRestic) open(ctx context.Context, e *foreignEntry) io.Reader {
-	return &resticReader{ctx: ctx, r: f.r, ids: e.from.([]restic.ID)}
+	return &resticReader{ctx: ctx, repo: f.repo, ids: e.from.([]restic.ID)}
 }
 
 // resticReader reads the blobs of a file in their order.
 type resticReader struct {
 	ctx  context.Context
-	r    *restic.Repo
+	repo *restic.Repo
 	ids  []restic.ID
 	rest bytes.Reader
 }
@@ -243,7 +243,7 @@ func (r *resticReader) Read(p []byte) (int, error) {
 		if len(r.ids) == 0 {
 			return 0, io.EOF
 		}
-		b, err := r.r.Blob(r.ctx, r.ids[0])
+		b, err := r.repo.Blob(r.ctx, r.ids[0])
 		if err != nil {
 			return 0, err
 		}

@@ -37,7 +37,7 @@ func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader
 		return nil, report.Report{}, fmt.Errorf("backing up a stream: %q cannot be the name of a file", name)
 	}
 	o.Path = name
-	if err := o.fill(); err != nil {
+	if err := o.setDefaults(); err != nil {
 		return nil, report.Report{}, fmt.Errorf("backing up a stream: %w", err)
 	}
 	o.Path = "/" + name // on Windows, fill would add a drive

@@ -79,7 +79,7 @@ const window = 64
 
 // Cutter finds the borders of chunks. It is not safe for concurrent use; see Clone.
 type Cutter struct {
-	p         Params
+	params    Params
 	candidate uint64
 	table     *[256]uint64
 	block     cipher.Block
@@ -92,7 +92,7 @@ func NewCutter(p Params, secret [32]byte) (*Cutter, error) {
 	}
 	var raw [256 * 8]byte
 	blake3.DeriveKey(contextGear, secret[:], raw[:])
-	c := &Cutter{p: p, table: new([256]uint64), in: make([]byte, 16), out: make([]byte, 16)}
+	c := &Cutter{params: p, table: new([256]uint64), in: make([]byte, 16), out: make([]byte, 16)}
 	for i := range c.table {
 		c.table[i] = binary.LittleEndian.Uint64(raw[i*8:])
 	}
@@ -114,24 +114,24 @@ func (c *Cutter) Clone() *Cutter {
 	return &d
 }
 
-func (c *Cutter) Params() Params { return c.p }
+func (c *Cutter) Params() Params { return c.params }
 
 // Cut returns the length of the first chunk of data. data must have at least Max bytes, or contain the
 // rest of the file.
 func (c *Cutter) Cut(data []byte) int {
-	if len(data) <= c.p.Min {
+	if len(data) <= c.params.Min {
 		return len(data)
 	}
 	var h uint64
-	for _, b := range data[c.p.Min-window : c.p.Min] {
+	for _, b := range data[c.params.Min-window : c.params.Min] {
 		h = h<<1 + c.table[b]
 	}
-	normal, end := min(c.p.Normal, len(data)), min(c.p.Max, len(data))
-	i, h := c.border(data, h, c.p.Min, normal, c.p.Short)
+	normal, end := min(c.params.Normal, len(data)), min(c.params.Max, len(data))
+	i, h := c.border(data, h, c.params.Min, normal, c.params.Short)
 	if i < normal {
 		return i + 1
 	}
-	i, _ = c.border(data, h, normal, end, c.p.Long)
+	i, _ = c.border(data, h, normal, end, c.params.Long)
 	return min(i+1, end)
 }
 

@@ -55,7 +55,7 @@ func (f *Folder) lists(id chunk.ID) bool {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
 	for _, t := range f.open {
-		if _, ok := t.at[id]; ok {
+		if _, ok := t.extents[id]; ok {
 			return true
 		}
 	}

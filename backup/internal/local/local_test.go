@@ -116,7 +116,7 @@ func TestFolderStaysCurrent(t *testing.T) {
 		saved, fetched := []byte{1, i}, bytes.Repeat([]byte{2, i}, 1500)
 		w := NewTreeWriter(filepath.Join(f.Dir, "source"))
 		w.Add(sum(saved), saved)
-		w.w.Flush()
+		w.buffer.Flush()
 		if f.Node(sum(saved)) != nil || f.Node(sum(fetched)) != nil {
 			t.Error("found a node of an unfinished run, or one that nobody has added")
 		}
@@ -148,7 +148,7 @@ func FuzzTrees(f *testing.F) {
 		}
 		trees := OpenTrees(path, sum)
 		defer trees.Close()
-		for id := range trees.at {
+		for id := range trees.extents {
 			if got := trees.Node(id); got != nil && sum(got) != id {
 				t.Errorf("node %s is %q", id, got)
 			}

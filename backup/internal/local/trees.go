@@ -26,10 +26,10 @@ func entryHeader(id chunk.ID, node []byte) []byte {
 // Trees are the directories in one cache, by the ids of their nodes. The file is not mapped
 // into memory, because a damaged disk would then crash the process.
 type Trees struct {
-	f   *os.File // nil if there is no cache
-	end int64    // of the records in at
-	at  map[chunk.ID]extent
-	sum func([]byte) chunk.ID
+	file    *os.File // nil if there is no cache
+	end     int64    // of the records in at
+	extents map[chunk.ID]extent
+	sum     func([]byte) chunk.ID
 }
 
 // extent is where a record is in the file.
@@ -41,15 +41,15 @@ type extent struct {
 // OpenTrees opens the cache at path. If it is missing or damaged, the result is empty. sum computes
 // the id of a node.
 func OpenTrees(path string, sum func([]byte) chunk.ID) *Trees {
-	p := &Trees{sum: sum, at: make(map[chunk.ID]extent)}
-	p.f, _ = os.OpenInRoot(filepath.Split(path)) // after os.Open, Windows would not let Commit rename the file
+	p := &Trees{sum: sum, extents: make(map[chunk.ID]extent)}
+	p.file, _ = os.OpenInRoot(filepath.Split(path)) // after os.Open, Windows would not let Commit rename the file
 	p.grow(path)
 	return p
 }
 
 // grow reads the records that were appended to the file. It returns false if path names another file now.
 func (p *Trees) grow(path string) bool {
-	open, err := p.f.Stat()
+	open, err := p.file.Stat()
 	now, nerr := os.Stat(path)
 	if err != nil || nerr != nil || !os.SameFile(open, now) {
 		return false
@@ -58,7 +58,7 @@ func (p *Trees) grow(path string) bool {
 	var b []byte             // the file from p.end on
 	for p.end+entryHeaderSize <= open.Size() {
 		if len(b) < entryHeaderSize {
-			n, _ := p.f.ReadAt(buffer[:], p.end)
+			n, _ := p.file.ReadAt(buffer[:], p.end)
 			if b = buffer[:n]; n < entryHeaderSize {
 				break
 			}
@@ -68,7 +68,7 @@ func (p *Trees) grow(path string) bool {
 		if p.end+length > open.Size() {
 			break
 		}
-		p.at[chunk.ID(b)] = extent{p.end, n}
+		p.extents[chunk.ID(b)] = extent{p.end, n}
 		p.end, b = p.end+length, b[min(length, int64(len(b))):]
 	}
 	return true
@@ -76,12 +76,12 @@ func (p *Trees) grow(path string) bool {
 
 // Node returns a node, or nil if the cache does not contain it.
 func (p *Trees) Node(id chunk.ID) []byte {
-	at, ok := p.at[id]
+	at, ok := p.extents[id]
 	if !ok {
 		return nil
 	}
 	data := make([]byte, at.n)
-	if _, err := p.f.ReadAt(data, at.off+entryHeaderSize); err != nil || p.sum(data) != id { // a damaged node must not get into a snapshot
+	if _, err := p.file.ReadAt(data, at.off+entryHeaderSize); err != nil || p.sum(data) != id { // a damaged node must not get into a snapshot
 		return nil
 	}
 	return data
@@ -89,21 +89,21 @@ func (p *Trees) Node(id chunk.ID) []byte {
 
 // Close closes the cache. Then it is empty.
 func (p *Trees) Close() {
-	if p.f != nil {
-		p.f.Close()
+	if p.file != nil {
+		p.file.Close()
 	}
-	p.f, p.at = nil, nil
+	p.file, p.extents = nil, nil
 }
 
 // TreeWriter writes the cache for the next run. After an error, there will be no cache.
 type TreeWriter struct {
-	mu   sync.Mutex
-	path string
-	f    *os.File
-	w    *bufio.Writer
-	seen map[chunk.ID]extent
-	end  int64 // number of bytes that were added
-	err  error
+	mu     sync.Mutex
+	path   string
+	file   *os.File
+	buffer *bufio.Writer
+	seen   map[chunk.ID]extent
+	end    int64 // number of bytes that were added
+	err    error
 }
 
 // NewTreeWriter begins a cache at path. With an empty path, it keeps nothing.
@@ -112,10 +112,10 @@ func NewTreeWriter(path string) *TreeWriter {
 	if path == "" {
 		return t
 	}
-	if t.f, t.err = os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600); t.err != nil {
+	if t.file, t.err = os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600); t.err != nil {
 		return t
 	}
-	t.w = bufio.NewWriterSize(t.f, 64<<10)
+	t.buffer = bufio.NewWriterSize(t.file, 64<<10)
 	return t
 }
 
@@ -123,7 +123,7 @@ func NewTreeWriter(path string) *TreeWriter {
 func (t *TreeWriter) Add(id chunk.ID, node []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.w == nil {
+	if t.buffer == nil {
 		return
 	}
 	if _, ok := t.seen[id]; ok {
@@ -131,28 +131,28 @@ func (t *TreeWriter) Add(id chunk.ID, node []byte) {
 	}
 	t.seen[id] = extent{t.end, uint32(len(node))}
 	t.end += entryHeaderSize + int64(len(node))
-	t.w.Write(entryHeader(id, node))
-	t.w.Write(node)
+	t.buffer.Write(entryHeader(id, node))
+	t.buffer.Write(node)
 }
 
 // Node is like [Trees.Node], for the nodes that were added. After Commit or Abort, it finds none.
 func (t *TreeWriter) Node(id chunk.ID, sum func([]byte) chunk.ID) []byte {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.w == nil || t.w.Flush() != nil {
+	if t.buffer == nil || t.buffer.Flush() != nil {
 		return nil
 	}
-	added := Trees{f: t.f, at: t.seen, sum: sum}
+	added := Trees{file: t.file, extents: t.seen, sum: sum}
 	return added.Node(id)
 }
 
 // KeepOld adds nodes to the cache of [Keep]: those that the last run used and this run does not use. So this machine
 // can list the files in its old snapshots while the target is unplugged.
 func (t *TreeWriter) KeepOld(last *Trees) {
-	if t.f == nil {
+	if t.file == nil {
 		return
 	}
-	for id := range last.at {
+	for id := range last.extents {
 		if _, current := t.seen[id]; current {
 			continue
 		}
@@ -166,14 +166,14 @@ func (t *TreeWriter) KeepOld(last *Trees) {
 func (t *TreeWriter) Commit() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.f == nil {
+	if t.file == nil {
 		return t.err
 	}
-	err := t.w.Flush()
-	if cerr := t.f.Close(); err == nil {
+	err := t.buffer.Flush()
+	if cerr := t.file.Close(); err == nil {
 		err = cerr
 	}
-	t.f, t.w = nil, nil
+	t.file, t.buffer = nil, nil
 	if err == nil {
 		err = replace(t.path+unfinished, t.path)
 	}
@@ -197,8 +197,8 @@ func replace(from, to string) error {
 func (t *TreeWriter) Abort() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.f != nil {
-		t.f.Close()
+	if t.file != nil {
+		t.file.Close()
 		os.Remove(t.path + unfinished)
 	}
 }

@@ -9,8 +9,8 @@ import (
 
 // Compressor compresses segments and documents. It is not safe for concurrent use.
 type Compressor struct {
-	z   *zstd.Encoder
-	buf []byte
+	encoder *zstd.Encoder
+	buf     []byte
 }
 
 func NewCompressor() *Compressor {
@@ -19,13 +19,13 @@ func NewCompressor() *Compressor {
 	if err != nil {
 		panic(err) // only if the options are wrong
 	}
-	return &Compressor{z: z}
+	return &Compressor{encoder: z}
 }
 
 // Compress returns compressed data, which is valid until the next call. If this saves less than 1/32, Compress returns
 // plain and false.
 func (c *Compressor) Compress(plain []byte) (stored []byte, compressed bool) {
-	c.buf = c.z.EncodeAll(plain, c.buf[:0])
+	c.buf = c.encoder.EncodeAll(plain, c.buf[:0])
 	if len(c.buf) >= len(plain)-len(plain)/32 {
 		return plain, false
 	}
