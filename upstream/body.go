@@ -2,7 +2,6 @@ package upstream
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,39 +28,52 @@ func Rewinder(body io.Reader) func() error {
 	if !ok {
 		return nil
 	}
+
+	// Some bodies have the method but cannot seek, such as an os.File that is a pipe.
 	start, err := seeker.Seek(0, io.SeekCurrent)
 	if err != nil {
-		return nil // for example, an os.File that is a pipe
+		return nil
 	}
+
 	return func() error {
 		_, err := seeker.Seek(start, io.SeekStart)
 		return err
 	}
 }
 
-var copyBuffers = sync.Pool{New: func() any { return new([256 << 10]byte) }}
+type copyBuffer [256 << 10]byte
+
+var copyBuffers = sync.Pool{New: func() any { return new(copyBuffer) }}
 
 // CopyBody writes size bytes of body to w, or the whole body if size is -1.
 func CopyBody(ctx context.Context, w io.Writer, body io.Reader, size int64) (total int64, err error) {
+	// A body in memory is written with one call, and without a copy.
 	if b, ok := body.(*bytes.Reader); ok && size == int64(b.Len()) {
-		return b.WriteTo(w) // one call, no copy
+		return b.WriteTo(w)
 	}
 	if size >= 0 {
 		body = ExactBody(body, size)
 	}
-	buffer := copyBuffers.Get().(*[256 << 10]byte)
+
+	buffer := copyBuffers.Get().(*copyBuffer)
 	defer copyBuffers.Put(buffer)
-	for end := false; !end; {
-		var n int
-		if n, end, err = Fill(body, buffer[:]); err != nil {
+	for {
+		n, end, err := Fill(body, buffer[:])
+		if err != nil {
 			return total, fmt.Errorf("reading the body: %w", err)
 		}
-		if _, err := w.Write(buffer[:n]); err != nil || ctx.Err() != nil {
-			return total, cmp.Or(err, ctx.Err())
+		if _, err := w.Write(buffer[:n]); err != nil {
+			return total, err
 		}
+		if err := ctx.Err(); err != nil {
+			return total, err
+		}
+
 		total += int64(n)
+		if end {
+			return total, nil
+		}
 	}
-	return total, nil
 }
 
 // Fill reads until buffer is full or r ends. io.ReadFull returns io.ErrUnexpectedEOF if r ends early, which is also the
@@ -92,6 +104,7 @@ func (e *exactReader) Read(p []byte) (n int, err error) {
 	if e.err != nil {
 		return 0, e.err
 	}
+
 	if e.left > 0 {
 		n, err = e.body.Read(p[:min(int64(len(p)), e.left)])
 		e.left -= int64(n)
@@ -100,12 +113,20 @@ func (e *exactReader) Read(p []byte) (n int, err error) {
 	case e.left > 0 && err == io.EOF:
 		err = fmt.Errorf("body is shorter than its size: %w", io.ErrUnexpectedEOF)
 	case e.left == 0 && err == nil:
-		if _, err = io.ReadFull(e.body, make([]byte, 1)); err == nil {
-			err = errors.New("body is longer than its size")
-		}
+		err = e.expectEnd()
 	}
-	if e.err = err; err != nil && err != io.EOF {
+
+	e.err = err
+	if err != nil && err != io.EOF {
 		return 0, err
 	}
 	return n, err
+}
+
+// expectEnd returns io.EOF if the body has no more bytes, and another error otherwise.
+func (e *exactReader) expectEnd() error {
+	if _, err := io.ReadFull(e.body, make([]byte, 1)); err != nil {
+		return err
+	}
+	return errors.New("body is longer than its size")
 }

@@ -11,17 +11,22 @@ import (
 // DeleteAll deletes objects concurrently, and returns the first error. It continues after an error, unless the backend
 // is unavailable.
 func DeleteAll(ctx context.Context, b Backend, names []string) error {
-	var g errgroup.Group
-	g.SetLimit(16)
-	var away atomic.Bool
+	var group errgroup.Group
+	group.SetLimit(16)
+
+	var unavailable atomic.Bool
 	for _, name := range names {
-		g.Go(func() (err error) {
-			if !away.Load() {
-				err = b.Delete(ctx, name)
-				away.CompareAndSwap(false, errors.Is(err, ErrUnavailable))
+		group.Go(func() error {
+			if unavailable.Load() {
+				return nil
+			}
+
+			err := b.Delete(ctx, name)
+			if errors.Is(err, ErrUnavailable) {
+				unavailable.Store(true)
 			}
 			return err
 		})
 	}
-	return g.Wait()
+	return group.Wait()
 }

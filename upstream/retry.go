@@ -20,7 +20,8 @@ type RetryPolicy struct {
 	Log     *zap.Logger // nil logs nothing
 }
 
-// DefaultRetries is the usual number of retries. The delays between them add up to at most 7 seconds. See also [LongTask].
+// DefaultRetries is the usual number of retries. The delays between them add up to at most 7 seconds. See also
+// [LongTask].
 const DefaultRetries = 5
 
 // outage is how long a long task waits for a backend that has answered before. A router restarts in this time.
@@ -29,9 +30,9 @@ const outage = 5 * time.Minute
 // longKey is the key of a [sync.Map] in a context. It contains the *RetryPolicy of each backend that has answered.
 type longKey struct{}
 
-// LongTask marks the context of a long task. Once a backend has answered, a short failure of the network does not end the
-// task. A task within another one shares its mark. Each command and each job of the service is marked as a whole, so
-// the first and the last request of a backup are as patient as the others.
+// LongTask marks the context of a long task. Once a backend has answered, a short failure of the network does not end
+// the task. A task within another one shares its mark. Each command and each job of the service is marked as a whole,
+// so the first and the last request of a backup are as patient as the others.
 func LongTask(ctx context.Context) context.Context {
 	if ctx.Value(longKey{}) != nil {
 		return ctx
@@ -42,20 +43,26 @@ func LongTask(ctx context.Context) context.Context {
 // RetryAlways is for requests that may be repeated after any error.
 func RetryAlways(error) bool { return true }
 
-// Put is like [RetryPolicy.Do] for a try that stores body as name in b. It repeats try if body can seek. A repeated write
-// with a condition may find the object of an attempt whose answer was lost. This counts as success.
-func (p *RetryPolicy) Put(ctx context.Context, b Backend, name string, body io.Reader, try func() (Info, error)) (info Info, err error) {
-	rewind, repeated := Rewinder(body), false
-	err = p.Do(ctx, func(error) bool {
+// Put is like [RetryPolicy.Do] for a try that stores body as name in b. It repeats try if body can seek. A repeated
+// write with a condition may find the object of an attempt whose answer was lost. This counts as success.
+func (p *RetryPolicy) Put(
+	ctx context.Context, b Backend, name string, body io.Reader, try func() (Info, error),
+) (info Info, err error) {
+	rewind := Rewinder(body)
+	repeated := false
+	again := func(error) bool {
 		repeated = rewind != nil && rewind() == nil
 		return repeated
-	}, func() error {
+	}
+
+	err = p.Do(ctx, again, func() error {
 		info, err = try()
 		return err
 	})
 	if !repeated || !errors.Is(err, ErrExists) {
 		return info, err
 	}
+
 	if err := rewind(); err != nil {
 		return Info{}, err
 	}
@@ -64,64 +71,91 @@ func (p *RetryPolicy) Put(ctx context.Context, b Backend, name string, body io.R
 
 // compareObject describes the object at name if its content is body. Otherwise, it returns [ErrExists].
 func compareObject(ctx context.Context, b Backend, name string, body io.Reader) (Info, error) {
-	there, info, err := b.Get(ctx, name, 0, -1)
+	stored, info, err := b.Get(ctx, name, 0, -1)
 	if errors.Is(err, ErrNotExist) || errors.Is(err, ErrDamaged) {
-		err = ErrExists
+		return Info{}, ErrExists
 	}
 	if err != nil {
 		return Info{}, err
 	}
-	defer there.Close()
-	want, got := sha256.New(), sha256.New()
-	n, err := io.Copy(want, body)
-	if err == nil {
-		_, err = io.Copy(got, io.LimitReader(there, n+1))
+	defer stored.Close()
+
+	want := sha256.New()
+	size, err := io.Copy(want, body)
+	if err != nil {
+		return info, err
 	}
-	if err == nil && !bytes.Equal(want.Sum(nil), got.Sum(nil)) {
+
+	// One more byte shows whether the object is longer than body.
+	got := sha256.New()
+	if _, err := io.Copy(got, io.LimitReader(stored, size+1)); err != nil {
+		return info, err
+	}
+
+	if !bytes.Equal(want.Sum(nil), got.Sum(nil)) {
 		return Info{}, ErrExists
 	}
-	return info, err
+	return info, nil
 }
 
 // Do calls try until it succeeds or fails for good. It repeats only after [ErrUnavailable], and only if again
 // returns true.
 func (p *RetryPolicy) Do(ctx context.Context, again func(error) bool, try func() error) error {
-	answered, long := ctx.Value(longKey{}).(*sync.Map)
-	var failed time.Time // since when
-	for n := 0; ; n++ {
+	var firstFailure time.Time
+	for attempt := 0; ; attempt++ {
 		err := try()
 		if !errors.Is(err, ErrUnavailable) {
-			if long && ctx.Err() == nil {
-				answered.LoadOrStore(p, nil)
-			}
+			p.recordAnswer(ctx)
 			return err
 		}
-		if n == 0 {
-			failed = time.Now()
+
+		if attempt == 0 {
+			firstFailure = time.Now()
 		}
-		patient := false
-		if long {
-			if time.Since(failed) >= outage { // the task waits once, not once for each request
-				answered.Delete(p)
-			}
-			_, patient = answered.Load(p)
-		}
-		if n >= p.Retries && !patient || !again(err) {
+		patient := p.waitsOutOutage(ctx, firstFailure)
+		mayRetry := attempt < p.Retries || patient
+		if !mayRetry || !again(err) {
 			return err
 		}
+
 		if p.Log != nil {
-			p.Log.Debug("request failed, trying again", zap.Int("tries", n+1), zap.Error(err))
+			p.Log.Debug("request failed, trying again", zap.Int("tries", attempt+1), zap.Error(err))
 		}
 		select {
-		case <-time.After(retryDelay(n)):
+		case <-time.After(retryDelay(attempt)):
 		case <-ctx.Done():
 			return fmt.Errorf("%w; last: %w", ctx.Err(), err)
 		}
 	}
 }
 
+// recordAnswer notes that the backend has answered, if ctx belongs to a [LongTask] task.
+func (p *RetryPolicy) recordAnswer(ctx context.Context) {
+	answered, long := ctx.Value(longKey{}).(*sync.Map)
+	if long && ctx.Err() == nil {
+		answered.LoadOrStore(p, nil)
+	}
+}
+
+// waitsOutOutage reports whether ctx belongs to a [LongTask] task that still waits for the backend. The current request
+// has been failing since firstFailure.
+func (p *RetryPolicy) waitsOutOutage(ctx context.Context, firstFailure time.Time) bool {
+	answered, long := ctx.Value(longKey{}).(*sync.Map)
+	if !long {
+		return false
+	}
+
+	// The task waits once, not once for each request.
+	if time.Since(firstFailure) >= outage {
+		answered.Delete(p)
+	}
+	_, hasAnswered := answered.Load(p)
+	return hasAnswered
+}
+
 // retryDelay returns the time to wait after attempt n failed. It is random, so that clients
 // do not return all at once. Its limit doubles from 200 ms to 10 s.
 func retryDelay(n int) time.Duration {
-	return rand.N(min(200*time.Millisecond<<min(n, 10), 10*time.Second)) + time.Millisecond
+	limit := min(200*time.Millisecond<<min(n, 10), 10*time.Second)
+	return rand.N(limit) + time.Millisecond
 }

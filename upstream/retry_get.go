@@ -23,12 +23,14 @@ func (p *RetryPolicy) Get(ctx context.Context, off, n int64, open Opener) (io.Re
 	if err != nil {
 		return nil, Info{}, err
 	}
+
 	d.info = info
 	d.off, d.left = CutRange(off, n, info.Size)
 	d.from = d.off
 	return d, info, nil
 }
 
+// download reads a range of an object, and resumes after a broken connection.
 type download struct {
 	io.ReadCloser // the current answer
 	policy        *RetryPolicy
@@ -36,19 +38,23 @@ type download struct {
 	open          Opener
 	info          Info
 
-	from      int64 // offset at which the current answer began
-	off, left int64
-	breaks    int   // since the last answer that made progress
-	err       error // returned by all further reads
+	from   int64 // offset at which the current answer began
+	off    int64 // of the next byte
+	left   int64 // bytes of the range that were not read yet
+	breaks int   // since the last answer that made progress
+	err    error // returned by all further reads
 }
 
+// request opens a range, and makes it the current answer.
 func (d *download) request(off, n int64) (info Info, err error) {
 	err = d.policy.Do(d.ctx, RetryAlways, func() error {
 		body, found, err := d.open(off, n)
-		if err == nil {
-			d.ReadCloser, info = body, found
+		if err != nil {
+			return err
 		}
-		return err
+		d.ReadCloser = body
+		info = found
+		return nil
 	})
 	return info, err
 }
@@ -56,9 +62,11 @@ func (d *download) request(off, n int64) (info Info, err error) {
 func (d *download) Read(p []byte) (int, error) {
 	for d.left > 0 && d.err == nil {
 		n, err := d.ReadCloser.Read(p[:min(int64(len(p)), d.left)])
-		d.off, d.left = d.off+int64(n), d.left-int64(n)
+		d.off += int64(n)
+		d.left -= int64(n)
+
 		if err != nil && d.left > 0 {
-			if err = d.resume(err); err != nil {
+			if err := d.resume(err); err != nil {
 				d.err = fmt.Errorf("reading %q: stopped %d bytes before the end: %w", d.info.Name, d.left, err)
 			}
 		}
@@ -75,17 +83,26 @@ func (d *download) resume(cause error) error {
 	if cause == io.EOF {
 		return fmt.Errorf("the object has become shorter: %w", io.ErrUnexpectedEOF)
 	}
+
 	if d.off-d.from >= progress {
 		d.breaks = 0
 	}
-	if d.breaks++; d.breaks > d.policy.Retries || !errors.Is(cause, ErrUnavailable) {
+	d.breaks++
+	if d.breaks > d.policy.Retries || !errors.Is(cause, ErrUnavailable) {
 		return cause
 	}
-	_ = d.Close() // it is broken anyway
-	d.ReadCloser, d.from = io.NopCloser(nil), d.off
+
+	// The answer is broken anyway. If the request fails, the caller closes the placeholder.
+	_ = d.Close()
+	d.ReadCloser = io.NopCloser(nil)
+	d.from = d.off
+
 	info, err := d.request(d.off, d.left)
-	if err == nil && (info.ETag != d.info.ETag || info.Size != d.info.Size) {
-		err = fmt.Errorf("the object was replaced: %w", ErrUnavailable)
+	if err != nil {
+		return err
 	}
-	return err
+	if info.ETag != d.info.ETag || info.Size != d.info.Size {
+		return fmt.Errorf("the object was replaced: %w", ErrUnavailable)
+	}
+	return nil
 }

@@ -15,6 +15,7 @@ type sub struct {
 	dir string
 }
 
+// info makes the name in i relative to the folder.
 func (s sub) info(i Info) Info {
 	i.Name = strings.TrimPrefix(i.Name, s.dir)
 	return i

@@ -1,9 +1,9 @@
-// Package upstream defines the interface of a backend, which is not trusted.
+// Package upstream defines the interface of a backend: the folder, S3 bucket or server that keeps the objects of a
+// target. A backend is not trusted.
 //
 // [Backend] is the whole contract: write an object completely or not at all, read it, list names, and delete. Backups
-// need nothing else, so every backend can hold them. The S3 endpoint needs an [ObjectBackend]. Package staging makes one of
-// the backends that are none.
-// Methods that protect data belong to Backend, so every backend and every wrapper has them.
+// need nothing else, so every backend can hold them. The S3 endpoint needs an [ObjectBackend]. Package staging turns
+// any other backend into one. Methods that protect data belong to Backend, so every backend and every wrapper has them.
 //
 // A backend repeats each failed request with a [RetryPolicy]. So a long upload repeats only the part that failed.
 //
@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"strings"
 	"time"
 
 	"coffer/internal/errhint"
@@ -72,8 +73,8 @@ type Backend interface {
 	Close() error
 }
 
-// ObjectBackend is a Backend that can hold the data of the S3 endpoint. It stores metadata, copies objects, and accepts an
-// object in parts.
+// ObjectBackend is a Backend that can hold the data of the S3 endpoint. It stores metadata, copies objects, and accepts
+// an object in parts.
 type ObjectBackend interface {
 	Backend
 
@@ -210,11 +211,13 @@ func (o PutOptions) CheckSource(src Info) error {
 	return nil
 }
 
-// CheckConditions returns ErrExists if the object that head describes does not meet the conditions IfAbsent and IfMatch.
+// CheckConditions returns ErrExists if the object that head describes does not meet the conditions IfAbsent and
+// IfMatch.
 func (o PutOptions) CheckConditions(head func() (Info, error)) error {
 	if !o.IfAbsent && o.IfMatch == "" {
 		return nil
 	}
+
 	info, err := head()
 	switch {
 	case errors.Is(err, ErrNotExist) && o.IfMatch == "":
@@ -240,23 +243,38 @@ func CheckName(name string) error {
 // CheckMeta rejects metadata that a backend might change.
 func CheckMeta(meta map[string]string) error {
 	total := 0
-	for k, v := range meta {
-		total += len(k) + len(v)
-		ok := k != ""
-		for _, c := range []byte(k) {
-			ok = ok && (c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-')
+	for key, value := range meta {
+		if !isMetaKey(key) || !isMetaValue(value) {
+			return fmt.Errorf("metadata %q: want a-z, 0-9 and - in the key, printable ASCII in the value", key)
 		}
-		for _, c := range []byte(v) {
-			ok = ok && c >= ' ' && c <= '~'
-		}
-		if !ok || v != "" && (v[0] == ' ' || v[len(v)-1] == ' ') {
-			return fmt.Errorf("metadata %q: want a-z, 0-9 and - in the key, printable ASCII in the value", k)
-		}
+		total += len(key) + len(value)
 	}
+
 	if total > MaxMeta {
 		return fmt.Errorf("metadata has %d bytes, want at most %d", total, MaxMeta)
 	}
 	return nil
+}
+
+// isMetaKey reports whether key consists of a-z, 0-9 and "-", and is not empty.
+func isMetaKey(key string) bool {
+	for _, c := range []byte(key) {
+		allowed := (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-'
+		if !allowed {
+			return false
+		}
+	}
+	return key != ""
+}
+
+// isMetaValue reports whether value is printable ASCII without a space at either end.
+func isMetaValue(value string) bool {
+	for _, c := range []byte(value) {
+		if c < ' ' || c > '~' {
+			return false
+		}
+	}
+	return strings.Trim(value, " ") == value
 }
 
 // CheckParts rejects a list of parts that no backend accepts.
@@ -264,6 +282,7 @@ func CheckParts(parts []Part) error {
 	if len(parts) == 0 || len(parts) > MaxParts {
 		return fmt.Errorf("%d parts, want 1 to %d", len(parts), MaxParts)
 	}
+
 	for i := 1; i < len(parts); i++ {
 		if parts[i].Number <= parts[i-1].Number {
 			return errors.New("part numbers do not ascend")
