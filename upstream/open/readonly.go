@@ -28,7 +28,9 @@ type readOnly struct{ reader }
 
 func (readOnly) Create(context.Context) error { return fmt.Errorf("creating: %w", ErrReadOnly) }
 
-func (readOnly) Put(_ context.Context, name string, _ io.Reader, _ int64, _ upstream.PutOptions) (upstream.Info, error) {
+func (readOnly) Put(
+	_ context.Context, name string, _ io.Reader, _ int64, _ upstream.PutOptions,
+) (upstream.Info, error) {
 	return upstream.Info{}, fmt.Errorf("putting %q: %w", name, ErrReadOnly)
 }
 

@@ -17,8 +17,8 @@ type Folder interface {
 	CreateFolders(ctx context.Context, names []string) error
 }
 
-// guardedFolder makes each call of a [Folder] through a [Guard]. It does not embed the folder, so a new method cannot miss
-// the deadline.
+// guardedFolder makes each call of a [Folder] through a [Guard]. It does not embed the folder, so a new method cannot
+// miss the deadline.
 type guardedFolder struct {
 	folder Folder
 	guard  *Guard
@@ -60,7 +60,9 @@ func (s *guardedFolder) Delete(ctx context.Context, name string) error {
 	return s.guard.Do(ctx, func() error { return s.folder.Delete(ctx, name) })
 }
 
-func (s *guardedFolder) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (s *guardedFolder) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
 	return write(ctx, s.guard, body, func(body io.Reader) (upstream.Info, error) {
 		return s.folder.Put(ctx, name, body, size, o)
 	})
@@ -95,14 +97,20 @@ func (s *guardedFolder) StartMultipart(ctx context.Context, name string, o upstr
 	return Guarded(ctx, s.guard, func() (string, error) { return s.folder.StartMultipart(ctx, name, o) })
 }
 
-func (s *guardedFolder) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+func (s *guardedFolder) PutPart(
+	ctx context.Context, name, id string, number int, body io.Reader, size int64,
+) (string, error) {
 	return write(ctx, s.guard, body, func(body io.Reader) (string, error) {
 		return s.folder.PutPart(ctx, name, id, number, body, size)
 	})
 }
 
-func (s *guardedFolder) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
-	return Guarded(ctx, s.guard, func() (upstream.Info, error) { return s.folder.CompleteMultipart(ctx, name, id, parts, o) })
+func (s *guardedFolder) CompleteMultipart(
+	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
+) (upstream.Info, error) {
+	return Guarded(ctx, s.guard, func() (upstream.Info, error) {
+		return s.folder.CompleteMultipart(ctx, name, id, parts, o)
+	})
 }
 
 func (s *guardedFolder) AbortMultipart(ctx context.Context, name, id string) error {

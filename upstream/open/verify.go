@@ -27,15 +27,19 @@ func verify(b Backend, check func(context.Context, upstream.Backend) error) Back
 type verified struct {
 	Backend
 	check func(context.Context, upstream.Backend) error
-	last  atomic.Int64 // of the last success, in Unix nanoseconds: the monotonic clock stops during sleep
+
+	// last is the time of the last success, in Unix nanoseconds, because the monotonic clock stops during sleep.
+	last atomic.Int64
 }
 
 // ensure verifies the backend, unless it has just done so.
 func (v *verified) ensure(ctx context.Context) error {
 	now := time.Now().UnixNano()
-	if age := time.Duration(now - v.last.Load()); age >= 0 && age < verifiedFor {
+	age := time.Duration(now - v.last.Load())
+	if age >= 0 && age < verifiedFor {
 		return nil
 	}
+
 	if err := v.check(ctx, v.Backend); err != nil {
 		return err
 	}
@@ -98,8 +102,8 @@ func (v *verified) CreateFolders(ctx context.Context, names []string) error {
 	return creator.CreateFolders(ctx, names)
 }
 
-// verifiedObjects is like verified, for an [upstream.ObjectBackend]. The parts of an upload need no check, because only the
-// backend that has started it accepts them.
+// verifiedObjects is like verified, for an [upstream.ObjectBackend]. The parts of an upload need no check, because only
+// the backend that has started it accepts them.
 type verifiedObjects struct {
 	*verified
 	backend upstream.ObjectBackend

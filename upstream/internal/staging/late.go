@@ -79,6 +79,7 @@ func (b *lateBackend) doubtAbsence(name string, err error) error {
 	return err
 }
 
+// file returns the path of the record for a write of name.
 func (b *lateBackend) file(name string) string {
 	return filepath.Join(b.dir, fmt.Sprintf("%x", sha256.Sum256([]byte(name))))
 }
@@ -95,7 +96,9 @@ func (b *lateBackend) remember(name string) error {
 	}
 
 	now := time.Now()
-	if last := b.swept.Load(); now.Sub(time.Unix(last, 0)).Abs() >= lateness && b.swept.CompareAndSwap(last, now.Unix()) {
+	last := b.swept.Load()
+	sweepIsDue := now.Sub(time.Unix(last, 0)).Abs() >= lateness
+	if sweepIsDue && b.swept.CompareAndSwap(last, now.Unix()) {
 		if err := b.sweep(); err != nil {
 			return err
 		}

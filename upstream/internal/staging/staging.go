@@ -25,7 +25,8 @@ import (
 // spareRoom is the number of bytes that parts leave free on the local disk, because other files need it, too.
 const spareRoom = 256 << 20
 
-// Backend is an [upstream.ObjectBackend] that keeps its objects in a backend, and its unfinished uploads on the local disk.
+// Backend is an [upstream.ObjectBackend] that keeps its objects in a backend, and its unfinished uploads on the local
+// disk.
 type Backend struct {
 	upstream.Backend
 
@@ -33,7 +34,8 @@ type Backend struct {
 	arriving atomic.Int64  // the size of all parts that are being written
 }
 
-// New returns a backend for b. It creates the local folder dir when it needs it. Each backend needs a folder of its own.
+// New returns a backend for b. It creates the local folder dir when it needs it. Each backend needs a folder of its
+// own.
 func New(b upstream.Backend, dir string) *Backend {
 	if b.ListsLate() {
 		b = &lateBackend{Backend: b, dir: filepath.Join(dir, "recent")}
@@ -73,7 +75,9 @@ func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.Pu
 }
 
 // PutPart implements [upstream.ObjectBackend]. If the local disk has no room, the error is [syscall.ENOSPC].
-func (s *Backend) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (string, error) {
+func (s *Backend) PutPart(
+	ctx context.Context, name, id string, number int, body io.Reader, size int64,
+) (string, error) {
 	if err := s.prepare(ctx); err != nil {
 		return "", err
 	}
