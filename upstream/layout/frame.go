@@ -25,8 +25,8 @@ import (
 //	32      4     size of the metadata: lines of "key=value\n", sorted
 //	36      4     CRC32C of the metadata and of bytes 0 to 35
 const (
-	tailMagic = "cofferO1"
-	maxLines  = 2 * upstream.MaxMeta // includes "=" and newline of each pair
+	tailMagic   = "cofferO1"
+	maxMetaSize = 2 * upstream.MaxMeta // includes "=" and newline of each pair
 
 	// TailSize is the difference between the length of a file and the size of an
 	// object without metadata.
@@ -37,16 +37,18 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // NewTail returns the metadata and tail of an object of size bytes, and its ETag.
 func NewTail(size int64, meta map[string]string) (tail []byte, etag string) {
-	for _, k := range slices.Sorted(maps.Keys(meta)) {
-		tail = append(tail, k+"="+meta[k]+"\n"...)
+	for _, key := range slices.Sorted(maps.Keys(meta)) {
+		tail = append(tail, key+"="+meta[key]+"\n"...)
 	}
-	lines := len(tail)
+	metaSize := len(tail)
+
 	var id [16]byte
 	_, _ = rand.Read(id[:]) // never fails
+
 	tail = append(tail, tailMagic...)
 	tail = binary.LittleEndian.AppendUint64(tail, uint64(size))
 	tail = append(tail, id[:]...)
-	tail = binary.LittleEndian.AppendUint32(tail, uint32(lines))
+	tail = binary.LittleEndian.AppendUint32(tail, uint32(metaSize))
 	tail = binary.LittleEndian.AppendUint32(tail, crc32.Checksum(tail, castagnoli))
 	return tail, hex.EncodeToString(id[:])
 }
@@ -54,34 +56,43 @@ func NewTail(size int64, meta map[string]string) (tail []byte, etag string) {
 // ReadTail returns Size, ETag and Meta of the object in file. length is the size of the file in bytes. If the file is
 // not a complete object, the error is [upstream.ErrDamaged] and Size is length.
 func ReadTail(file io.ReaderAt, length int64) (upstream.Info, error) {
-	info := upstream.Info{Size: length}
-	end := make([]byte, min(length, TailSize))
-	if _, err := file.ReadAt(end, length-int64(len(end))); err != nil && err != io.EOF {
-		return info, err
+	damaged := upstream.Info{Size: length}
+	tail := make([]byte, min(length, TailSize))
+	if _, err := file.ReadAt(tail, length-int64(len(tail))); err != nil && err != io.EOF {
+		return damaged, err
 	}
-	if len(end) < TailSize || string(end[:8]) != tailMagic {
-		return info, fmt.Errorf("file does not end like an object: %w", upstream.ErrDamaged)
+	if len(tail) < TailSize || string(tail[:8]) != tailMagic {
+		return damaged, fmt.Errorf("file does not end like an object: %w", upstream.ErrDamaged)
 	}
-	size := int64(binary.LittleEndian.Uint64(end[8:]))
-	lines := int64(binary.LittleEndian.Uint32(end[32:]))
-	if lines > maxLines || size < 0 || size != length-TailSize-lines {
-		return info, fmt.Errorf("file has the wrong length: %w", upstream.ErrDamaged)
+
+	size := int64(binary.LittleEndian.Uint64(tail[8:]))
+	etag := hex.EncodeToString(tail[16:32])
+	metaSize := int64(binary.LittleEndian.Uint32(tail[32:]))
+	if metaSize > maxMetaSize || size < 0 || size != length-TailSize-metaSize {
+		return damaged, fmt.Errorf("file has the wrong length: %w", upstream.ErrDamaged)
 	}
-	tail := end
-	if lines > 0 {
-		tail = make([]byte, lines+TailSize)
-		if _, err := file.ReadAt(tail, size); err != nil && err != io.EOF {
-			return info, err
+
+	metaAndTail := tail
+	if metaSize > 0 {
+		metaAndTail = make([]byte, metaSize+TailSize)
+		if _, err := file.ReadAt(metaAndTail, size); err != nil && err != io.EOF {
+			return damaged, err
 		}
 	}
-	if crc32.Checksum(tail[:len(tail)-4], castagnoli) != binary.LittleEndian.Uint32(tail[len(tail)-4:]) {
-		return info, fmt.Errorf("checksum of the metadata does not match: %w", upstream.ErrDamaged)
+	sumAt := len(metaAndTail) - crc32.Size
+	if crc32.Checksum(metaAndTail[:sumAt], castagnoli) != binary.LittleEndian.Uint32(metaAndTail[sumAt:]) {
+		return damaged, fmt.Errorf("checksum of the metadata does not match: %w", upstream.ErrDamaged)
 	}
-	info.Size, info.ETag = size, hex.EncodeToString(end[16:32])
-	info.Meta = make(map[string]string)
-	for line := range bytes.Lines(tail[:lines]) {
-		k, v, _ := strings.Cut(strings.TrimSuffix(string(line), "\n"), "=")
-		info.Meta[k] = v
+
+	return upstream.Info{Size: size, ETag: etag, Meta: parseMeta(metaAndTail[:metaSize])}, nil
+}
+
+// parseMeta parses lines of "key=value".
+func parseMeta(lines []byte) map[string]string {
+	meta := make(map[string]string)
+	for line := range bytes.Lines(lines) {
+		key, value, _ := strings.Cut(strings.TrimSuffix(string(line), "\n"), "=")
+		meta[key] = value
 	}
-	return info, nil
+	return meta
 }

@@ -27,6 +27,10 @@ const (
 	objectMark = '=' // last byte of a file name
 	cutMark    = '+' // last byte of a folder name, if the segment continues inside
 	emptyPiece = "%"
+
+	// A piece of this length is cut, because an escaped byte might not fit. So the rest of the name does not change
+	// where a piece ends.
+	fullPiece = pieceSize - 2
 )
 
 // Path returns the path of an object's file, relative to the top folder.
@@ -47,81 +51,96 @@ func Dir(prefix string) string {
 	return encodeSegments(prefix[:i]) + "/"
 }
 
+// encodeSegments escapes each segment of name, and cuts long segments into pieces.
 func encodeSegments(name string) string {
-	var b strings.Builder
+	var path strings.Builder
 	for i, segment := range strings.Split(name, "/") {
 		if i > 0 {
-			b.WriteByte('/')
+			path.WriteByte('/')
 		}
-		start := b.Len()
+
+		start := path.Len() // of the current piece
 		for _, c := range []byte(segment) {
-			if b.Len()-start >= pieceSize-2 { // the rest of the name must not change where a piece ends
-				b.WriteByte(cutMark)
-				b.WriteByte('/')
-				start = b.Len()
-			}
-			if isPlain(c) && (c != '.' || b.Len() > start) {
-				b.WriteByte(c)
+			if isPlain(c, path.Len()-start) {
+				path.WriteByte(c)
 			} else {
-				fmt.Fprintf(&b, "%%%02x", c)
+				fmt.Fprintf(&path, "%%%02x", c)
+			}
+
+			if path.Len()-start >= fullPiece {
+				path.WriteByte(cutMark)
+				path.WriteByte('/')
+				start = path.Len()
 			}
 		}
-		switch {
-		case b.Len() == start:
-			b.WriteString(emptyPiece)
-		case b.Len()-start >= pieceSize-2:
-			b.WriteByte(cutMark)
-			b.WriteString("/" + emptyPiece)
+
+		if path.Len() == start {
+			path.WriteString(emptyPiece)
 		}
 	}
-	return b.String()
+	return path.String()
 }
 
-// isPlain reports whether c is not escaped. Capital letters are escaped, because some
-// file systems ignore case.
-func isPlain(c byte) bool {
-	return c >= 'a' && c <= 'z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.'
+// isPlain reports whether c is not escaped at an offset of a piece. Capital letters are escaped, because some file
+// systems ignore case. A dot is escaped at the beginning of a piece.
+func isPlain(c byte, offset int) bool {
+	if c == '.' {
+		return offset > 0
+	}
+	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '_'
 }
 
 // decodePiece decodes the name of a file or folder, which stands for a part of an object name. If a folder is the last
 // one of a segment, the part ends with "/". ok is false if encodeSegments never returns entry.
 func decodePiece(entry string, isDir bool) (piece string, ok bool) {
-	rest, end := entry, ""
-	switch {
-	case entry == "":
-		return "", false
-	case !isDir:
-		if entry[len(entry)-1] != objectMark {
+	var escaped string
+	var isCut bool
+	if isDir {
+		escaped, isCut = strings.CutSuffix(entry, string(cutMark))
+	} else {
+		escaped, ok = strings.CutSuffix(entry, string(objectMark))
+		if !ok {
 			return "", false
 		}
-		rest = entry[:len(entry)-1]
-	case entry[len(entry)-1] == cutMark:
-		rest = entry[:len(entry)-1]
-	default:
-		end = "/"
 	}
-	cut := isDir && end == ""
-	if rest == emptyPiece {
-		return end, !cut
+
+	// Exactly the full pieces are cut.
+	isFull := len(escaped) >= fullPiece
+	if escaped == "" || len(escaped) > pieceSize || isCut != isFull {
+		return "", false
 	}
+
+	piece, ok = unescape(escaped)
+	if ok && isDir && !isCut {
+		piece += "/"
+	}
+	return piece, ok
+}
+
+// unescape decodes a piece without its mark. It accepts only the form that encodeSegments makes.
+func unescape(escaped string) (piece string, ok bool) {
+	if escaped == emptyPiece {
+		return "", true
+	}
+
 	var b strings.Builder
-	for i := 0; i < len(rest); i++ {
-		if c := rest[i]; isPlain(c) && (c != '.' || i > 0) {
-			b.WriteByte(c)
+	for i := 0; i < len(escaped); {
+		if isPlain(escaped[i], i) {
+			b.WriteByte(escaped[i])
+			i++
 			continue
 		}
-		if rest[i] != '%' || i+3 > len(rest) {
+
+		if escaped[i] != '%' || i+3 > len(escaped) {
 			return "", false
 		}
-		c, err := hex.DecodeString(rest[i+1 : i+3])
-		if err != nil || rest[i+1:i+3] != strings.ToLower(rest[i+1:i+3]) || isPlain(c[0]) && (c[0] != '.' || i > 0) || c[0] == '/' {
+		digits := escaped[i+1 : i+3]
+		c, err := hex.DecodeString(digits)
+		if err != nil || digits != strings.ToLower(digits) || isPlain(c[0], i) || c[0] == '/' {
 			return "", false
 		}
 		b.WriteByte(c[0])
-		i += 2
+		i += 3
 	}
-	if rest == "" || cut != (len(rest) >= pieceSize-2) || len(rest) > pieceSize {
-		return "", false
-	}
-	return b.String() + end, true
+	return b.String(), true
 }

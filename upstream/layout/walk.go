@@ -18,12 +18,14 @@ import (
 // hide the latency of a network, List reads several folders at once, at most ahead.
 func List(ctx context.Context, prefix, after string, ahead int, read ReadDir, fn func(upstream.Info) error) error {
 	w := walker{ctx: ctx, prefix: prefix, after: after, slots: make(chan struct{}, ahead), read: read, fn: fn}
-	return w.walk(w.start(Dir(prefix), prefix[:strings.LastIndexByte(prefix, '/')+1]))
+	base := prefix[:strings.LastIndexByte(prefix, '/')+1]
+	return w.walk(w.start(Dir(prefix), base))
 }
 
 // ReadDir returns the entries of a folder.
 type ReadDir func(dir string) ([]fs.DirEntry, error)
 
+// walker is the state of one call of List.
 type walker struct {
 	ctx           context.Context
 	prefix, after string
@@ -40,6 +42,7 @@ type folder struct {
 	err       error
 }
 
+// start reads a folder in the background.
 func (w *walker) start(dir, base string) *folder {
 	f := &folder{dir: dir, base: base, done: make(chan struct{})}
 	go func() {
@@ -60,6 +63,7 @@ type entry struct {
 	file  fs.DirEntry
 }
 
+// walk reports the requested objects in f and in its subfolders, in the order of their names.
 func (w *walker) walk(f *folder) error {
 	select {
 	case <-f.done:
@@ -69,8 +73,10 @@ func (w *walker) walk(f *folder) error {
 	if f.err != nil {
 		return f.err
 	}
+
 	entries := w.matching(f)
-	next, started := 0, []*folder(nil) // folders that are read in advance
+	var started []*folder // the next subfolders, which are read in advance
+	next := 0             // index of the first entry that was not considered for started
 	for i, e := range entries {
 		if err := w.ctx.Err(); err != nil {
 			return err
@@ -81,11 +87,14 @@ func (w *walker) walk(f *folder) error {
 			}
 			continue
 		}
+
 		for next = max(next, i); next < len(entries) && len(started) < cap(w.slots); next++ {
-			if n := entries[next]; n.file.IsDir() {
-				started = append(started, w.start(f.dir+n.file.Name()+"/", f.base+n.piece))
+			ahead := entries[next]
+			if ahead.file.IsDir() {
+				started = append(started, w.start(f.dir+ahead.file.Name()+"/", f.base+ahead.piece))
 			}
 		}
+
 		sub := started[0]
 		started = started[1:]
 		if err := w.walk(sub); err != nil {
@@ -95,14 +104,17 @@ func (w *walker) walk(f *folder) error {
 	return nil
 }
 
+// report passes one object to w.fn.
 func (w *walker) report(name string, e fs.DirEntry) error {
+	// The file may have been deleted meanwhile, and a cloud drive may have two files of one name.
 	file, err := e.Info()
-	if errors.Is(err, fs.ErrNotExist) || name == w.after { // deleted meanwhile, or a cloud drive has two such files
+	if errors.Is(err, fs.ErrNotExist) || name == w.after {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
+
 	w.after = name
 	return w.fn(upstream.Info{Name: name, Size: max(file.Size()-TailSize, 0), ModTime: file.ModTime()})
 }
@@ -113,20 +125,23 @@ func (w *walker) matching(f *folder) []entry {
 	var entries []entry
 	for _, file := range f.entries {
 		piece, ok := decodePiece(file.Name(), file.IsDir())
-		if !ok || !file.IsDir() && !file.Type().IsRegular() {
-			continue
-		}
-		name := f.base + piece
-		if file.IsDir() {
-			ok = (strings.HasPrefix(name, w.prefix) || strings.HasPrefix(w.prefix, name)) &&
-				(name >= w.after || strings.HasPrefix(w.after, name))
-		} else {
-			ok = strings.HasPrefix(name, w.prefix) && name > w.after
-		}
-		if ok {
+		if ok && w.wants(f.base+piece, file) {
 			entries = append(entries, entry{piece, file})
 		}
 	}
+
 	slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(a.piece, b.piece) })
 	return entries
+}
+
+// wants reports whether file is a requested object, or a folder that can contain one. For a folder, name is the
+// beginning of all names in it.
+func (w *walker) wants(name string, file fs.DirEntry) bool {
+	if !file.IsDir() {
+		return file.Type().IsRegular() && strings.HasPrefix(name, w.prefix) && name > w.after
+	}
+
+	mayHavePrefix := strings.HasPrefix(name, w.prefix) || strings.HasPrefix(w.prefix, name)
+	mayBeAfter := name >= w.after || strings.HasPrefix(w.after, name)
+	return mayHavePrefix && mayBeAfter
 }
