@@ -19,8 +19,8 @@ import (
 // never leave a name whose clusters are free, or have a second name: removing that name would later free the clusters
 // of another object. So clusters are stored before a name refers to them, and freed after the name is gone.
 
-// barrier makes all earlier changes durable. The first one of a Backend always flushes, because another process may have
-// been killed before its own barrier.
+// barrier makes all earlier changes durable. The first one of a Backend always flushes, because another process may
+// have been killed before its own barrier.
 func (f *Backend) barrier() error {
 	f.flushing.Lock()
 	defer f.flushing.Unlock()
@@ -51,6 +51,7 @@ func (f *Backend) CreateFolders(ctx context.Context, names []string) (err error)
 			return err
 		}
 	}
+
 	f.flushed.Store(false)
 	return errors.Join(f.barrier(), f.syncTmp())
 }
@@ -84,6 +85,7 @@ func (f *Backend) discard(p string) error {
 		return f.root.RemoveAll(p)
 	}
 
-	defer f.hold(p)()
+	release := f.hold(p)
+	defer release()
 	return errors.Join(f.root.RemoveAll(p), f.dirs.sync(path.Dir(p)))
 }

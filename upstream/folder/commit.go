@@ -18,42 +18,54 @@ import (
 	"coffer/upstream/layout"
 )
 
-// writeTemp writes an object to a new file in .coffer/tmp. fill writes its content. The content is
-// durable when writeTemp returns, but the name is not.
-func (f *Backend) writeTemp(meta map[string]string, fill func(io.Writer) (int64, error)) (name string, info upstream.Info, err error) {
-	temp := rand.Text()
-	w, err := f.root.OpenFile(layout.Tmp+"/"+temp, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+// filler writes the content of an object to w, and returns its size.
+type filler func(w io.Writer) (size int64, err error)
+
+// writeTemp writes an object to a new file in .coffer/tmp, and returns the name of this file. The content is durable
+// when writeTemp returns, but the name is not.
+func (f *Backend) writeTemp(meta map[string]string, fill filler) (temp string, info upstream.Info, err error) {
+	name := rand.Text()
+	file, err := f.root.OpenFile(layout.Tmp+"/"+name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return "", upstream.Info{}, err
 	}
 	defer func() {
-		if err = errors.Join(err, w.Close()); err != nil {
-			_ = f.discard(layout.Tmp + "/" + temp) // on an error, sweep removes it later
+		err = errors.Join(err, file.Close())
+		if err != nil {
+			f.discardTemp(name)
 		}
 	}()
-	size, err := fill(w)
+
+	size, err := fill(file)
 	if err != nil {
 		return "", upstream.Info{}, err
 	}
-	frame, etag := layout.NewTail(size, meta)
-	if _, err := w.WriteAt(frame, size); err != nil {
+	tail, etag := layout.NewTail(size, meta)
+	if _, err := file.WriteAt(tail, size); err != nil {
 		return "", upstream.Info{}, err
 	}
+
 	if err := f.syncTmp(); err != nil {
 		return "", upstream.Info{}, err
 	}
-	if err := w.Sync(); err != nil {
+	if err := file.Sync(); err != nil {
 		return "", upstream.Info{}, err
 	}
-	stat, err := w.Stat()
+
+	stat, err := file.Stat()
 	if err != nil {
 		return "", upstream.Info{}, err
 	}
-	if want := size + int64(len(frame)); stat.Size() != want {
-		return "", upstream.Info{}, fmt.Errorf("file has %d bytes, %d were written: %w", stat.Size(), want, upstream.ErrDamaged)
+	written := size + int64(len(tail))
+	if stat.Size() != written {
+		err := fmt.Errorf("file has %d bytes, %d were written: %w", stat.Size(), written, upstream.ErrDamaged)
+		return "", upstream.Info{}, err
 	}
-	return temp, upstream.Info{Size: size, ModTime: stat.ModTime(), ETag: etag, Meta: meta}, nil
+	return name, upstream.Info{Size: size, ModTime: stat.ModTime(), ETag: etag, Meta: meta}, nil
 }
+
+// discardTemp removes a file in .coffer/tmp. If this fails, sweep removes the file later.
+func (f *Backend) discardTemp(temp string) { _ = f.discard(layout.Tmp + "/" + temp) }
 
 // commit moves the temporary file temp to the path of the object, if the conditions of o hold. The object is durable
 // when commit returns nil, unless it is deferred.
@@ -65,21 +77,26 @@ func (f *Backend) commit(ctx context.Context, temp, name string, o upstream.PutO
 	}
 
 	// The new object may replace an old one.
-	defer f.hold(layout.Path(name))()
+	release := f.hold(layout.Path(name))
+	defer release()
 
+	// A concurrent Delete may remove the empty folder. Then the next attempt creates it again.
 	dir, base := path.Split(layout.Path(name))
-	for range 100 { // a concurrent Delete may remove the empty folder
+	for range 100 {
 		d, err := f.dirs.open(dir)
 		if err != nil {
 			return err
 		}
+
 		err = f.rename(ctx, temp, d, base, name, o)
 		if err == nil {
 			err = f.syncRenamed(d, o.Deferred)
 		}
-		gone := errors.Is(err, fs.ErrNotExist) && removed(d)
-		if err = errors.Join(err, d.Close()); !gone {
-			return err
+
+		dirIsGone := errors.Is(err, fs.ErrNotExist) && removed(d)
+		closeErr := d.Close()
+		if !dirIsGone {
+			return errors.Join(err, closeErr)
 		}
 	}
 	return fmt.Errorf("folder %q is removed again and again: %w", dir, upstream.ErrUnavailable)
@@ -91,6 +108,7 @@ func (f *Backend) syncRenamed(d *os.File, deferred bool) error {
 	if err := f.syncTmp(); err != nil {
 		return err
 	}
+
 	if !deferred {
 		if err := f.barrier(); err != nil {
 			return err
@@ -106,9 +124,11 @@ func (f *Backend) rename(ctx context.Context, temp string, d *os.File, base, nam
 		return err
 	}
 	defer unlock()
+
 	if err := f.checkConditions(ctx, name, o); err != nil {
 		return err
 	}
+
 	err = f.move(temp, d, base, o.IfAbsent)
 	if errors.Is(err, fs.ErrExist) {
 		return upstream.ErrExists
@@ -129,28 +149,36 @@ func (f *Backend) remove(p, name string) error {
 	if err := f.barrier(); err != nil {
 		return err
 	}
-	defer f.hold(p)()
+	release := f.hold(p)
+	defer release()
 
 	dir := path.Dir(p)
 	d, err := f.root.Open(dir)
 	if err != nil {
 		return err
 	}
-	unlock, err := f.lock(name)
-	if err == nil {
-		err = f.root.Remove(p)
-		unlock()
+	if err := f.unlink(p, name); err != nil {
+		return errors.Join(err, d.Close())
 	}
-	if err == nil {
-		err = durable.SyncNames(d)
+	if err := errors.Join(durable.SyncNames(d), d.Close()); err != nil {
+		return err
 	}
-	err = errors.Join(err, d.Close())
 
 	// An empty folder is harmless, but its removal has no safe order on FAT.
-	if err == nil && !f.fragile {
+	if !f.fragile {
 		f.dirs.prune(dir)
 	}
-	return err
+	return nil
+}
+
+// unlink removes p, the file of an object, while it holds the lock of the object's name.
+func (f *Backend) unlink(p, name string) error {
+	unlock, err := f.lock(name)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return f.root.Remove(p)
 }
 
 // sweep removes temporary files and uploads that have not changed for a long time.
@@ -161,10 +189,12 @@ func (f *Backend) sweep() error {
 		if err != nil {
 			return err
 		}
+
 		for _, name := range names {
+			// A file is skipped if it is gone, broken by a power cut, or still in use.
 			info, err := f.root.Lstat(sub + "/" + name)
 			if err != nil || time.Since(info.ModTime()) < age {
-				continue // gone, broken by a cut, or in use
+				continue
 			}
 			if err := f.discard(sub + "/" + name); err != nil {
 				return err
@@ -190,13 +220,22 @@ const maxKnown = 1 << 16
 func (s *dirs) open(dir string) (*os.File, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if d, err := s.root.Open("./" + dir); err == nil && (s.known[dir] || dir == "") {
+
+	d, err := s.root.Open("./" + dir)
+	switch {
+	case err == nil && (s.known[dir] || dir == ""):
 		return d, nil
-	} else if err == nil {
-		_ = d.Close() // opened again below
-	} else if !errors.Is(err, fs.ErrNotExist) {
+	case err == nil:
+		// The folder exists, but may not be durable. create opens it again.
+		_ = d.Close()
+	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	}
+	return s.create(dir)
+}
+
+// create creates dir and its parents if they are missing, makes them durable, and opens dir. The caller holds mu.
+func (s *dirs) create(dir string) (*os.File, error) {
 	parent := "."
 	for piece := range strings.SplitSeq(strings.TrimSuffix(dir, "/"), "/") {
 		child := path.Join(parent, piece)
@@ -204,11 +243,14 @@ func (s *dirs) open(dir string) (*os.File, error) {
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return nil, err
 		}
-		if err == nil || !s.known[child+"/"] {
+
+		created := err == nil
+		if created || !s.known[child+"/"] {
 			if err := s.sync(parent); err != nil {
 				return nil, err
 			}
 		}
+
 		if len(s.known) >= maxKnown {
 			clear(s.known)
 		}
@@ -218,6 +260,7 @@ func (s *dirs) open(dir string) (*os.File, error) {
 	return s.root.Open(parent)
 }
 
+// sync makes the names in dir durable.
 func (s *dirs) sync(dir string) error {
 	d, err := s.root.Open(dir)
 	if err != nil {
@@ -266,21 +309,23 @@ func (l *locks) close() error {
 
 // lock waits for the lock of name. It is held only for a rename or a removal.
 func (f *Backend) lock(name string) (unlock func(), err error) {
-	l := &f.locks
-	file, err := l.open(f.root)
+	file, err := f.locks.open(f.root)
 	if err != nil {
 		return nil, err
 	}
-	n := stripe(name)
-	l.mu[n].Lock()
-	free, err := lockByte(file, n)
+
+	number := stripe(name)
+	mutex := &f.locks.mu[number]
+	mutex.Lock()
+	unlockByte, err := lockByte(file, number)
 	if err != nil {
-		l.mu[n].Unlock()
+		mutex.Unlock()
 		return nil, fmt.Errorf("locking: %w", err)
 	}
+
 	return func() {
-		free()
-		l.mu[n].Unlock()
+		unlockByte()
+		mutex.Unlock()
 	}, nil
 }
 

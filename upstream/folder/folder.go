@@ -55,13 +55,16 @@ func Create(dir string) (*Backend, error) {
 		return nil, errors.New("creating a folder: no path given")
 	}
 	dir, err := filepath.Abs(dir)
-	if err == nil {
-		if point := disk.MissingMount(dir, "/etc/fstab"); point != "" { // objects would go to the disk below it
-			return nil, errhint.With(fmt.Errorf("%s is not mounted: %w", point, upstream.ErrUnavailable), "mount "+point)
-		}
-		err = durable.MkdirAll(dir, 0o700)
-	}
 	if err != nil {
+		return nil, fmt.Errorf("creating folder %s: %w", dir, folderError(err))
+	}
+
+	// Without its mount, the objects would go to the disk below the mount point.
+	if point := disk.MissingMount(dir, "/etc/fstab"); point != "" {
+		return nil, errhint.With(fmt.Errorf("%s is not mounted: %w", point, upstream.ErrUnavailable), "mount "+point)
+	}
+
+	if err := durable.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating folder %s: %w", dir, folderError(err))
 	}
 	return open(dir, creating)
@@ -97,6 +100,7 @@ func open(dir string, m mode) (*Backend, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening folder %s: %w", dir, folderError(err))
 	}
+
 	f := &Backend{dir: dir, root: root}
 	f.dirs = dirs{root: root, known: make(map[string]bool)}
 	if err := f.prepare(m); err != nil {
@@ -113,52 +117,78 @@ func open(dir string, m mode) (*Backend, error) {
 // is a copy without hidden files, prepare creates the folders of a backend and then the marker. It also removes what
 // interrupted writers left behind.
 func (f *Backend) prepare(m mode) error {
-	create := m == creating
-	mark, err := f.root.ReadFile(layout.Marker)
-	if err == nil && len(mark) < len(layout.Version) && strings.HasPrefix(layout.Version, string(mark)) {
-		// A power cut has interrupted its write.
-		err = fs.ErrNotExist
-	}
-	isNew := errors.Is(err, fs.ErrNotExist) && (create || f.checkMounted() == nil)
-	if err != nil && !isNew {
+	isNew, err := f.checkMarker(m)
+	if err != nil {
 		return err
-	}
-	if !isNew && string(mark) != layout.Version {
-		return fmt.Errorf("this version does not know the layout %.40q", mark)
 	}
 	if m == reading {
 		return nil
 	}
 
-	canRead := func(err error) bool { return isAnyOf(err, readOnly) || !create && errors.Is(err, fs.ErrPermission) }
+	// A folder that cannot be changed can still be read.
+	canRead := func(err error) bool {
+		return isAnyOf(err, readOnly) || (m != creating && errors.Is(err, fs.ErrPermission))
+	}
+	isCopy := isNew && m != creating
 	for _, sub := range []string{layout.Tmp, partsFolder} {
 		err := f.root.MkdirAll(sub, 0o700)
 		if err != nil && !canRead(err) {
 			return err
 		}
-		if err != nil && isNew && !create {
-			return nil // the copy can still be read
+		if err != nil && isCopy {
+			return nil
 		}
 	}
 	if isNew {
-		if err := f.dirs.sync(layout.Own); err != nil {
-			return err
-		}
-		if err := durable.WriteFile(filepath.Join(f.dir, layout.Marker), []byte(layout.Version), 0o600); err != nil {
+		if err := f.writeMarker(); err != nil {
 			return err
 		}
 	}
-	if f.tmp, err = f.root.Open(layout.Tmp); err != nil {
+
+	f.tmp, err = f.root.Open(layout.Tmp)
+	if err != nil {
 		return err
 	}
 	f.fragile = durable.NeedsFlush(f.tmp)
-	if _, err = f.locks.open(f.root); err != nil {
-		if canRead(err) {
-			return nil // the backend can still be read
-		}
+
+	_, err = f.locks.open(f.root)
+	if canRead(err) {
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 	return f.sweep()
+}
+
+// checkMarker returns an error if the folder is no backend of this version. isNew means that the marker is missing, and
+// may be created.
+func (f *Backend) checkMarker(m mode) (isNew bool, err error) {
+	marker, err := f.root.ReadFile(layout.Marker)
+
+	// A marker counts as missing if a power cut has interrupted its write.
+	isIncomplete := len(marker) < len(layout.Version) && strings.HasPrefix(layout.Version, string(marker))
+	if err == nil && isIncomplete {
+		err = fs.ErrNotExist
+	}
+
+	switch {
+	case errors.Is(err, fs.ErrNotExist) && (m == creating || f.checkMounted() == nil):
+		return true, nil
+	case err != nil:
+		return false, err
+	case string(marker) != layout.Version:
+		return false, fmt.Errorf("this version does not know the layout %.40q", marker)
+	}
+	return false, nil
+}
+
+// writeMarker makes the folders of the layout durable, and then the marker.
+func (f *Backend) writeMarker() error {
+	if err := f.dirs.sync(layout.Own); err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(f.dir, layout.Marker), []byte(layout.Version), 0o600)
 }
 
 func (f *Backend) ListsLate() bool { return false }
@@ -173,7 +203,9 @@ func (f *Backend) Close() error {
 	return err
 }
 
-func (f *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (f *Backend) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
 	put := f.putPlain
 	if o.Reserve {
 		put = f.putReserved
@@ -182,6 +214,7 @@ func (f *Backend) Put(ctx context.Context, name string, body io.Reader, size int
 	if err != nil {
 		return upstream.Info{}, fmt.Errorf("putting %q: %w", name, err)
 	}
+
 	if info.Size > leastReserve {
 		f.keepReserve()
 	}
@@ -190,9 +223,12 @@ func (f *Backend) Put(ctx context.Context, name string, body io.Reader, size int
 
 // putPlain writes body again if the temporary file has disappeared. After a change of the clock, or on a machine with a
 // wrong clock, sweep may have removed it.
-func (f *Backend) putPlain(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (f *Backend) putPlain(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
 	fill := func(w io.Writer) (int64, error) { return upstream.CopyBody(ctx, w, body, size) }
 	rewind := upstream.Rewinder(body)
+
 	info, err := f.put(ctx, name, o, fill)
 	if errors.Is(err, fs.ErrNotExist) && rewind != nil && rewind() == nil {
 		return f.put(ctx, name, o, fill)
@@ -201,26 +237,32 @@ func (f *Backend) putPlain(ctx context.Context, name string, body io.Reader, siz
 }
 
 // put stores an object. fill writes its content.
-func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, fill func(io.Writer) (int64, error)) (upstream.Info, error) {
+func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, fill filler) (upstream.Info, error) {
 	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return upstream.Info{}, err
 	}
-	if time.Now().Unix()-f.swept.Load() > int64(tmpAge/time.Second) {
+
+	sweepIsDue := time.Now().Unix()-f.swept.Load() > int64(tmpAge/time.Second)
+	if sweepIsDue {
 		if err := f.sweep(); err != nil {
 			return upstream.Info{}, folderError(err)
 		}
 	}
-	if err := f.checkConditions(ctx, name, o); err != nil { // rename checks again; this avoids a useless copy
+
+	// This check avoids a useless copy. rename checks again.
+	if err := f.checkConditions(ctx, name, o); err != nil {
 		return upstream.Info{}, err
 	}
+
 	temp, info, err := f.writeTemp(o.Meta, fill)
 	if err != nil {
 		return upstream.Info{}, folderError(err)
 	}
-	if err = f.commit(ctx, temp, name, o); err != nil {
-		_ = f.discard(layout.Tmp + "/" + temp) // on an error, sweep removes it later
+	if err := f.commit(ctx, temp, name, o); err != nil {
+		f.discardTemp(temp)
 		return upstream.Info{}, folderError(err)
 	}
+
 	info.Name = name
 	return info, nil
 }
@@ -243,28 +285,35 @@ func (f *Backend) Head(ctx context.Context, name string) (upstream.Info, error) 
 }
 
 func (f *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	var called error // by fn
+	var fnErr error
 	err := layout.List(ctx, prefix, after, 1, f.readDir, func(i upstream.Info) error {
-		called = fn(i)
-		return called
+		fnErr = fn(i)
+		return fnErr
 	})
 	explain(&err, "listing %q", prefix)
-	return cmp.Or(called, err)
+	return cmp.Or(fnErr, err)
 }
 
-func (f *Backend) readDir(dir string) (entries []fs.DirEntry, err error) {
-	d, err := f.root.Open("./" + dir)
-	if err == nil {
-		entries, err = d.ReadDir(-1)
-		err = errors.Join(err, d.Close())
-	}
-	if errors.Is(err, fs.ErrNotExist) {
+// readDir implements [layout.ReadDir].
+func (f *Backend) readDir(dir string) ([]fs.DirEntry, error) {
+	entries, err := f.entries(dir)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		return nil, f.checkMounted()
-	}
-	if errors.Is(err, syscall.EIO) {
+	case errors.Is(err, syscall.EIO):
 		return f.readDamagedDir(dir)
 	}
 	return entries, err
+}
+
+// entries lists a folder, and describes its entries.
+func (f *Backend) entries(dir string) ([]fs.DirEntry, error) {
+	d, err := f.root.Open("./" + dir)
+	if err != nil {
+		return nil, err
+	}
+	entries, err := d.ReadDir(-1)
+	return entries, errors.Join(err, d.Close())
 }
 
 func (f *Backend) Delete(ctx context.Context, name string) (err error) {
@@ -272,23 +321,28 @@ func (f *Backend) Delete(ctx context.Context, name string) (err error) {
 	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
 		return err
 	}
-	if err := f.remove(layout.Path(name), name); !errors.Is(err, fs.ErrNotExist) {
-		return err
+
+	err = f.remove(layout.Path(name), name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return f.checkMounted()
 	}
-	return f.checkMounted()
+	return err
 }
 
 func (f *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.Describe(&err, "copying %q to %q", src, dst)
+
 	file, info, err := f.open(ctx, src)
 	if err != nil {
 		return upstream.Info{}, err
 	}
 	defer file.Close()
+
 	if err := o.CheckSource(info); err != nil {
 		return upstream.Info{}, err
 	}
-	return f.put(ctx, dst, o, func(w io.Writer) (int64, error) { return info.Size, copyRange(ctx, w, file, info.Size) })
+	fill := func(w io.Writer) (int64, error) { return info.Size, copyRange(ctx, w, file, info.Size) }
+	return f.put(ctx, dst, o, fill)
 }
 
 // open opens the file of an object. The caller closes it.
@@ -296,6 +350,7 @@ func (f *Backend) open(ctx context.Context, name string) (*os.File, upstream.Inf
 	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
 		return nil, upstream.Info{}, err
 	}
+
 	file, info, err := f.openPath(layout.Path(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(f.checkMounted(), upstream.ErrNotExist)
@@ -303,6 +358,7 @@ func (f *Backend) open(ctx context.Context, name string) (*os.File, upstream.Inf
 	if err != nil {
 		return nil, upstream.Info{}, folderError(err)
 	}
+
 	info.Name = name
 	return file, info, nil
 }
@@ -311,13 +367,16 @@ func (f *Backend) open(ctx context.Context, name string) (*os.File, upstream.Inf
 func (f *Backend) openPath(p string) (*os.File, upstream.Info, error) {
 	// A link or a FIFO that somebody else has put there must not block the reader.
 	file, err := f.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
-	missing := errors.Is(err, fs.ErrNotExist) // on Windows, a missing folder is also ENOTDIR
+
+	// On Windows, a missing folder is also ENOTDIR.
+	missing := errors.Is(err, fs.ErrNotExist)
 	if !missing && (errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP)) {
 		return nil, upstream.Info{}, fmt.Errorf("%s: %w", err, upstream.ErrDamaged)
 	}
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
+
 	info, err := describe(file)
 	if err != nil {
 		_ = file.Close() // only read
@@ -335,13 +394,14 @@ func describe(file *os.File) (upstream.Info, error) {
 	if !stat.Mode().IsRegular() {
 		return upstream.Info{Size: stat.Size()}, fmt.Errorf("not a regular file: %w", upstream.ErrDamaged)
 	}
+
 	info, err := layout.ReadTail(file, stat.Size())
 	info.ModTime = stat.ModTime()
 	return info, err
 }
 
-// checkMounted returns [upstream.ErrUnavailable] if the folder has disappeared, for example because its disk was unplugged.
-// Objects whose files are missing may then still exist on the disk.
+// checkMounted returns [upstream.ErrUnavailable] if the folder has disappeared, for example because its disk was
+// unplugged. Objects whose files are missing may then still exist on the disk.
 func (f *Backend) checkMounted() error {
 	_, err := f.root.Stat(layout.Marker)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -384,15 +444,24 @@ func isAnyOf(err error, list []syscall.Errno) bool {
 
 // copyRange copies the first size bytes of src to w. Some file systems share the blocks instead of copying.
 func copyRange(ctx context.Context, w io.Writer, src *os.File, size int64) error {
+	if _, err := src.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+
 	const step = 64 << 20 // ctx is checked after each step
-	_, err := src.Seek(0, io.SeekStart)
-	for ; size > 0 && err == nil; size -= step {
-		if _, err = io.CopyN(w, src, min(step, size)); err == io.EOF {
+	for left := size; left > 0; left -= step {
+		_, err := io.CopyN(w, src, min(step, left))
+		if err == io.EOF {
 			return io.ErrUnexpectedEOF
 		}
-		err = cmp.Or(err, ctx.Err())
+		if err != nil {
+			return err
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }
 
 // fileBody reads a range of an object.
@@ -410,16 +479,19 @@ func (b *fileBody) Read(p []byte) (int, error) {
 	if err := b.ctx.Err(); err != nil {
 		return 0, err
 	}
+
 	n, err := b.file.ReadAt(p[:min(int64(len(p)), b.left)], b.off)
 	b.off += int64(n)
 	b.left -= int64(n)
-	if err == io.EOF {
-		err = nil
-		if b.left > 0 {
-			err = io.ErrUnexpectedEOF // the file was truncated
-		}
+	if err != io.EOF {
+		return n, err
 	}
-	return n, err
+
+	// The file has ended. If bytes are left, it was truncated.
+	if b.left > 0 {
+		return n, io.ErrUnexpectedEOF
+	}
+	return n, nil
 }
 
 func (b *fileBody) Close() error { return b.file.Close() }

@@ -14,11 +14,11 @@ func (f *Backend) ReadParts(
 	name, id string, parts []upstream.Part, use func(body *io.SectionReader, meta map[string]string) error,
 ) error {
 	meta, err := f.uploadOf(name, id)
-	if err == nil {
-		err = upstream.CheckParts(parts)
-	}
 	if err != nil {
 		return fmt.Errorf("reading the upload of %q: %w", name, folderError(err))
+	}
+	if err := upstream.CheckParts(parts); err != nil {
+		return fmt.Errorf("reading the upload of %q: %w", name, err)
 	}
 
 	joined := &joinedParts{backend: f, id: id, parts: parts}

@@ -27,7 +27,7 @@ type Later struct {
 
 	mu      sync.Mutex
 	backend *Backend // nil while closed
-	users   int      // calls that use b
+	users   int      // calls that use backend
 	idle    *time.Timer
 }
 
@@ -92,12 +92,16 @@ func (l *Later) open() (*Backend, error) {
 	return b, nil
 }
 
+// release ends a use of the folder. The folder closes when it has been idle for a while.
 func (l *Later) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.users--; l.users > 0 {
+
+	l.users--
+	if l.users > 0 {
 		return
 	}
+
 	if l.idle == nil {
 		l.idle = time.AfterFunc(idleAfter, func() { _ = l.Close() })
 		return
@@ -147,7 +151,9 @@ func (l *Later) Free(ctx context.Context) (int64, error) {
 	return with(l, func(b *Backend) (int64, error) { return b.Free(ctx) })
 }
 
-func (l *Later) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (l *Later) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
 	return with(l, func(b *Backend) (upstream.Info, error) { return b.Put(ctx, name, body, size, o) })
 }
 
@@ -184,7 +190,9 @@ func (l *Later) PutPart(ctx context.Context, name, id string, number int, body i
 	return with(l, func(b *Backend) (string, error) { return b.PutPart(ctx, name, id, number, body, size) })
 }
 
-func (l *Later) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+func (l *Later) CompleteMultipart(
+	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
+) (upstream.Info, error) {
 	return with(l, func(b *Backend) (upstream.Info, error) { return b.CompleteMultipart(ctx, name, id, parts, o) })
 }
 

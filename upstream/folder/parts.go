@@ -27,13 +27,13 @@ func (f *Backend) StartMultipart(ctx context.Context, name string, o upstream.Pu
 	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return "", err
 	}
+
 	temp, _, err := f.writeTemp(o.Meta, strings.NewReader(name).WriteTo)
 	if err != nil {
 		return "", err
 	}
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails
-	id := hex.EncodeToString(b[:])
+
+	id := newUploadID()
 	if err := f.root.Mkdir(partsDir(id), 0o700); err != nil {
 		return "", err
 	}
@@ -43,20 +43,29 @@ func (f *Backend) StartMultipart(ctx context.Context, name string, o upstream.Pu
 	return id, f.dirs.sync(partsFolder)
 }
 
+// uploadIDSize is the number of random bytes in the id of an upload.
+const uploadIDSize = 16
+
+func newUploadID() string {
+	var id [uploadIDSize]byte
+	_, _ = rand.Read(id[:]) // never fails
+	return hex.EncodeToString(id[:])
+}
+
+// isUploadID reports whether newUploadID can return id. Such an id is safe in a path.
+func isUploadID(id string) bool {
+	raw, err := hex.DecodeString(id)
+	return err == nil && len(raw) == uploadIDSize && id == strings.ToLower(id)
+}
+
+// partsDir returns the folder of an upload.
 func partsDir(id string) string { return partsFolder + "/" + id }
 
-// moveIn moves the temporary file temp to the folder of an upload, and names it base.
+// moveIn moves the temporary file temp to the folder of an upload, and names it base. After an error, it discards temp.
 func (f *Backend) moveIn(temp, id, base string) error {
-	d, err := f.root.Open(partsDir(id))
-	if err == nil {
-		err = f.move(temp, d, base, false)
-		if err == nil {
-			err = f.syncRenamed(d, true)
-		}
-		err = errors.Join(err, d.Close())
-	}
+	err := f.moveDurably(temp, partsDir(id), base)
 	if err != nil {
-		_ = f.discard(layout.Tmp + "/" + temp) // on an error, sweep removes it later
+		f.discardTemp(temp)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("upload is gone: %w", upstream.ErrNotExist)
@@ -64,11 +73,24 @@ func (f *Backend) moveIn(temp, id, base string) error {
 	return err
 }
 
+// moveDurably moves the temporary file temp to the folder dir, which must exist, and names it base.
+func (f *Backend) moveDurably(temp, dir, base string) error {
+	d, err := f.root.Open(dir)
+	if err != nil {
+		return err
+	}
+	if err := f.move(temp, d, base, false); err != nil {
+		return errors.Join(err, d.Close())
+	}
+	return errors.Join(f.syncRenamed(d, true), d.Close())
+}
+
 // upload reads what StartMultipart wrote.
 func (f *Backend) upload(id string) (upstream.Upload, map[string]string, error) {
-	if b, err := hex.DecodeString(id); err != nil || len(b) != 16 || id != strings.ToLower(id) {
+	if !isUploadID(id) {
 		return upstream.Upload{}, nil, fmt.Errorf("upload %.40q: %w", id, upstream.ErrNotExist)
 	}
+
 	file, info, err := f.openPath(partsDir(id) + "/upload")
 	if errors.Is(err, fs.ErrNotExist) {
 		return upstream.Upload{}, nil, fmt.Errorf("upload %s: %w", id, cmp.Or(f.checkMounted(), upstream.ErrNotExist))
@@ -76,8 +98,9 @@ func (f *Backend) upload(id string) (upstream.Upload, map[string]string, error) 
 	if err != nil {
 		return upstream.Upload{}, nil, err
 	}
+
 	name, err := io.ReadAll(io.NewSectionReader(file, 0, min(info.Size, upstream.MaxName)))
-	if err = errors.Join(err, file.Close()); err != nil {
+	if err := errors.Join(err, file.Close()); err != nil {
 		return upstream.Upload{}, nil, err
 	}
 	return upstream.Upload{Name: string(name), ID: id, Started: info.ModTime}, info.Meta, nil
@@ -85,14 +108,19 @@ func (f *Backend) upload(id string) (upstream.Upload, map[string]string, error) 
 
 // uploadOf is like [Backend.upload], but returns an error if the upload belongs to another object than name.
 func (f *Backend) uploadOf(name, id string) (map[string]string, error) {
-	u, meta, err := f.upload(id)
-	if err == nil && u.Name != name {
-		err = fmt.Errorf("upload %s is for another object: %w", id, upstream.ErrNotExist)
+	upload, meta, err := f.upload(id)
+	if err != nil {
+		return nil, err
 	}
-	return meta, err
+	if upload.Name != name {
+		return nil, fmt.Errorf("upload %s is for another object: %w", id, upstream.ErrNotExist)
+	}
+	return meta, nil
 }
 
-func (f *Backend) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (_ string, err error) {
+func (f *Backend) PutPart(
+	ctx context.Context, name, id string, number int, body io.Reader, size int64,
+) (_ string, err error) {
 	defer explain(&err, "putting part %d of %q", number, name)
 	if number < 1 || number > upstream.MaxParts {
 		return "", fmt.Errorf("part number, want 1 to %d", upstream.MaxParts)
@@ -100,7 +128,9 @@ func (f *Backend) PutPart(ctx context.Context, name, id string, number int, body
 	if _, err := f.uploadOf(name, id); err != nil {
 		return "", err
 	}
-	temp, info, err := f.writeTemp(nil, func(w io.Writer) (int64, error) { return upstream.CopyBody(ctx, w, body, size) })
+
+	fill := func(w io.Writer) (int64, error) { return upstream.CopyBody(ctx, w, body, size) }
+	temp, info, err := f.writeTemp(nil, fill)
 	if err != nil {
 		return "", err
 	}
@@ -109,25 +139,36 @@ func (f *Backend) PutPart(ctx context.Context, name, id string, number int, body
 
 func partFile(number int) string { return fmt.Sprintf("%05d", number) }
 
-func (f *Backend) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (info upstream.Info, err error) {
+func (f *Backend) CompleteMultipart(
+	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
+) (info upstream.Info, err error) {
 	defer upstream.Describe(&err, "completing upload of %q", name)
+
 	o.Meta, err = f.uploadOf(name, id)
-	if err = cmp.Or(folderError(err), upstream.CheckParts(parts)); err != nil {
-		return info, err
+	if err != nil {
+		return upstream.Info{}, folderError(err)
 	}
-	info, err = f.put(ctx, name, o, func(w io.Writer) (total int64, err error) {
-		for _, p := range parts {
-			n, err := f.copyPart(ctx, w, id, p)
-			if total += n; err != nil {
+	if err := upstream.CheckParts(parts); err != nil {
+		return upstream.Info{}, err
+	}
+
+	info, err = f.put(ctx, name, o, func(w io.Writer) (size int64, err error) {
+		for _, part := range parts {
+			n, err := f.copyPart(ctx, w, id, part)
+			if err != nil {
 				return 0, err
 			}
+			size += n
 		}
-		return total, nil
+		return size, nil
 	})
-	if err == nil {
-		_ = f.discard(partsDir(id)) // the object is stored; on an error, sweep removes the parts later
+	if err != nil {
+		return upstream.Info{}, err
 	}
-	return info, err
+
+	// The object is stored. If the parts cannot be removed now, sweep removes them later.
+	_ = f.discard(partsDir(id))
+	return info, nil
 }
 
 // copyPart writes a part to w, if it has the ETag of p.
@@ -162,37 +203,52 @@ func (f *Backend) AbortMultipart(ctx context.Context, name, id string) error {
 	if err == nil {
 		err = f.discard(partsDir(id))
 	}
-	if err = errors.Join(err, ctx.Err()); err != nil && !errors.Is(err, upstream.ErrNotExist) {
+
+	err = errors.Join(err, ctx.Err())
+	if err != nil && !errors.Is(err, upstream.ErrNotExist) {
 		return fmt.Errorf("aborting upload of %q: %w", name, folderError(err))
 	}
 	return nil
 }
 
 func (f *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
-	entries, err := fs.ReadDir(f.root.FS(), partsFolder)
+	uploads, err := f.uploads(ctx, prefix)
 	if err != nil {
 		return fmt.Errorf("listing uploads: %w", folderError(err))
 	}
-	var uploads []upstream.Upload
-	for _, e := range entries {
-		u, _, err := f.upload(e.Name())
-		if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
-			continue // the upload has just begun or ended; sweep removes abandoned uploads
-		}
-		if err = errors.Join(err, ctx.Err()); err != nil {
-			return fmt.Errorf("listing uploads: %w", folderError(err))
-		}
-		if strings.HasPrefix(u.Name, prefix) {
-			uploads = append(uploads, u)
-		}
-	}
+
 	slices.SortFunc(uploads, func(a, b upstream.Upload) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), a.Started.Compare(b.Started))
 	})
-	for _, u := range uploads {
-		if err := fn(u); err != nil {
+	for _, upload := range uploads {
+		if err := fn(upload); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// uploads returns the unfinished uploads whose names begin with prefix.
+func (f *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload, error) {
+	entries, err := fs.ReadDir(f.root.FS(), partsFolder)
+	if err != nil {
+		return nil, err
+	}
+
+	var uploads []upstream.Upload
+	for _, entry := range entries {
+		// An upload cannot be read if it has just begun or ended. If it was abandoned so, sweep removes it.
+		upload, _, err := f.upload(entry.Name())
+		if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
+			continue
+		}
+		if err := errors.Join(err, ctx.Err()); err != nil {
+			return nil, err
+		}
+
+		if strings.HasPrefix(upload.Name, prefix) {
+			uploads = append(uploads, upload)
+		}
+	}
+	return uploads, nil
 }

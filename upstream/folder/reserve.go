@@ -21,10 +21,20 @@ const (
 )
 
 // putReserved is like putPlain. If the disk is full, it frees space from the reserve and tries again.
-func (f *Backend) putReserved(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (f *Backend) putReserved(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
 	rewind := upstream.Rewinder(body)
 	info, err := f.putPlain(ctx, name, body, size, o)
-	if rewind == nil || size < 0 || !errors.Is(err, upstream.ErrFull) || !f.drawReserve(size) || rewind() != nil {
+	canRepeat := rewind != nil && size >= 0
+	if !errors.Is(err, upstream.ErrFull) || !canRepeat {
+		return info, err
+	}
+
+	if !f.drawReserve(size) {
+		return info, err
+	}
+	if rewind() != nil {
 		return info, err
 	}
 	return f.putPlain(ctx, name, body, size, o)
@@ -39,11 +49,15 @@ func (f *Backend) drawReserve(size int64) bool {
 	}
 	defer file.Close()
 	defer f.reserved.Store(false)
+
 	info, err := file.Stat()
 	if err != nil || info.Size() == 0 {
 		return false
 	}
-	return errors.Join(file.Truncate(max(0, info.Size()-size-64<<10)), file.Sync()) == nil
+
+	const forFolders = 64 << 10
+	rest := max(0, info.Size()-size-forFolders)
+	return errors.Join(file.Truncate(rest), file.Sync()) == nil
 }
 
 // keepReserve creates or enlarges the reserve if the disk has room. It ignores errors, because the folder
@@ -52,6 +66,7 @@ func (f *Backend) keepReserve() {
 	if f.reserved.Swap(true) {
 		return
 	}
+
 	file, err := f.root.OpenFile(layout.Reserve, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return
@@ -65,14 +80,18 @@ func (f *Backend) keepReserve() {
 	if err != nil {
 		return
 	}
+
 	size := min(max(whole/1000, leastReserve), mostReserve)
-	switch {
-	case info.Size() >= size:
-	case free > 4*size: // leave space for other writes
-		allocate(file, size)
-	default:
-		f.reserved.Store(false) // there may be room later
+	if info.Size() >= size {
+		return
 	}
+
+	// The reserve must leave space for other writes. If it does not fit, there may be room later.
+	if free <= 4*size {
+		f.reserved.Store(false)
+		return
+	}
+	allocate(file, size)
 }
 
 // Free implements [upstream.Backend]. Some network and FUSE file systems do not report their size.

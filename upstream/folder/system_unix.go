@@ -17,8 +17,10 @@ const noFollow = unix.O_NOFOLLOW | unix.O_NONBLOCK
 var (
 	full        = []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT}
 	readOnly    = []syscall.Errno{syscall.EROFS}
-	unavailable = []syscall.Errno{syscall.EIO, syscall.ESTALE, syscall.ENODEV, syscall.ENXIO, syscall.ENOTCONN, syscall.EHOSTDOWN,
-		syscall.ETIMEDOUT, syscall.EMFILE, syscall.ENFILE}
+	unavailable = []syscall.Errno{
+		syscall.EIO, syscall.ESTALE, syscall.ENODEV, syscall.ENXIO, syscall.ENOTCONN, syscall.EHOSTDOWN,
+		syscall.ETIMEDOUT, syscall.EMFILE, syscall.ENFILE,
+	}
 )
 
 // move moves a temporary file. If absent is set, an existing name is an error. The caller holds the lock of the name.
@@ -42,9 +44,12 @@ func lockByte(file *os.File, n byte) (unlock func(), err error) {
 			break
 		}
 	}
-	if err != nil && !errors.Is(err, syscall.EINVAL) && !errors.Is(err, syscall.ENOLCK) && !errors.Is(err, syscall.EOPNOTSUPP) {
+
+	hasNoLocks := isAnyOf(err, []syscall.Errno{syscall.EINVAL, syscall.ENOLCK, syscall.EOPNOTSUPP})
+	if err != nil && !hasNoLocks {
 		return nil, err
 	}
+
 	return func() {
 		flock.Type = unix.F_UNLCK
 		_ = unix.FcntlFlock(fd, lockSet, &flock) // fails only if locking failed

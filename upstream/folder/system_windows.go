@@ -17,11 +17,16 @@ const noFollow = 0 // os.Root follows no link out of the folder
 
 // System errors that correspond to an error of package upstream.
 var (
-	full        = []syscall.Errno{windows.ERROR_DISK_FULL, windows.ERROR_HANDLE_DISK_FULL, windows.ERROR_DISK_QUOTA_EXCEEDED}
+	full = []syscall.Errno{
+		windows.ERROR_DISK_FULL, windows.ERROR_HANDLE_DISK_FULL, windows.ERROR_DISK_QUOTA_EXCEEDED,
+	}
 	readOnly    = []syscall.Errno{windows.ERROR_WRITE_PROTECT}
-	unavailable = []syscall.Errno{windows.ERROR_NOT_READY, windows.ERROR_CRC, windows.ERROR_IO_DEVICE, windows.ERROR_DEV_NOT_EXIST,
-		windows.ERROR_DEVICE_NOT_CONNECTED, windows.ERROR_NO_SUCH_DEVICE, windows.ERROR_BAD_NETPATH, windows.ERROR_NETNAME_DELETED,
-		windows.ERROR_UNEXP_NET_ERR, windows.ERROR_SEM_TIMEOUT, windows.ERROR_TOO_MANY_OPEN_FILES}
+	unavailable = []syscall.Errno{
+		windows.ERROR_NOT_READY, windows.ERROR_CRC, windows.ERROR_IO_DEVICE, windows.ERROR_DEV_NOT_EXIST,
+		windows.ERROR_DEVICE_NOT_CONNECTED, windows.ERROR_NO_SUCH_DEVICE, windows.ERROR_BAD_NETPATH,
+		windows.ERROR_NETNAME_DELETED, windows.ERROR_UNEXP_NET_ERR, windows.ERROR_SEM_TIMEOUT,
+		windows.ERROR_TOO_MANY_OPEN_FILES,
+	}
 )
 
 // move moves a temporary file. The caller holds the lock of the name, and has checked whether it exists.
@@ -43,11 +48,13 @@ func removed(d *os.File) bool {
 // lockByte waits for the lock of a byte of the file. It polls, because a waiting call
 // would block all other calls for this file, including the one that unlocks it.
 func lockByte(file *os.File, n byte) (unlock func(), err error) {
-	h, at := windows.Handle(file.Fd()), &windows.Overlapped{Offset: uint32(n)}
+	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
+	handle := windows.Handle(file.Fd())
+	at := &windows.Overlapped{Offset: uint32(n)}
 	for {
-		err := windows.LockFileEx(h, windows.LOCKFILE_EXCLUSIVE_LOCK|windows.LOCKFILE_FAIL_IMMEDIATELY, 0, 1, 0, at)
+		err := windows.LockFileEx(handle, flags, 0, 1, 0, at)
 		if err == nil {
-			return func() { _ = windows.UnlockFileEx(h, 0, 1, 0, at) }, nil
+			return func() { _ = windows.UnlockFileEx(handle, 0, 1, 0, at) }, nil
 		}
 		if !errors.Is(err, windows.ERROR_LOCK_VIOLATION) {
 			return nil, err
