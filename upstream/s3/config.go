@@ -58,7 +58,10 @@ func Open(ctx context.Context, c Config) (*Backend, error) {
 }
 
 // Secret is a string that no format verb and no encoder prints.
-type Secret struct{ value func() string } // fmt prints the address of a function, whatever the verb
+type Secret struct {
+	// The string is behind a function, because fmt prints the address of a function, whatever the verb.
+	value func() string
+}
 
 // NewSecret hides s.
 func NewSecret(s string) Secret { return Secret{func() string { return s }} }

@@ -1,7 +1,6 @@
 package s3
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -27,9 +26,18 @@ func findCredentials(c Config) (*credentials.Credentials, error) {
 		keys := credentials.New(&keyFiles{access: c.AccessKeyFile, secret: c.SecretKeyFile})
 		_, err := keys.GetWithContext(nil)
 		return keys, err
-	case os.Getenv("AWS_ACCESS_KEY_ID") != "" && os.Getenv("AWS_SECRET_ACCESS_KEY") != "":
-		return credentials.NewStaticV4(os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"), os.Getenv("AWS_SESSION_TOKEN")), nil
 	}
+	return awsCredentials()
+}
+
+// awsCredentials returns the access key that Amazon's tools would use: from the environment, or from their file.
+func awsCredentials() (*credentials.Credentials, error) {
+	access := os.Getenv("AWS_ACCESS_KEY_ID")
+	secret := os.Getenv("AWS_SECRET_ACCESS_KEY")
+	if access != "" && secret != "" {
+		return credentials.NewStaticV4(access, secret, os.Getenv("AWS_SESSION_TOKEN")), nil
+	}
+
 	file := os.Getenv("AWS_SHARED_CREDENTIALS_FILE")
 	if home, err := os.UserHomeDir(); file == "" && err == nil {
 		file = filepath.Join(home, ".aws", "credentials")
@@ -37,7 +45,8 @@ func findCredentials(c Config) (*credentials.Credentials, error) {
 	if _, err := os.Stat(file); err == nil {
 		return credentials.NewFileAWSCredentials(file, ""), nil
 	}
-	return nil, errors.New("no access key: neither in the configuration, nor in AWS_ACCESS_KEY_ID, nor in ~/.aws/credentials")
+	return nil, errors.New(
+		"no access key: neither in the configuration, nor in AWS_ACCESS_KEY_ID, nor in ~/.aws/credentials")
 }
 
 // keyAge is the time after which keyFiles reads its files again.
@@ -53,15 +62,27 @@ type keyFiles struct {
 
 // Retrieve implements [credentials.Provider]. If a file is missing for a moment, the old key stays in use.
 func (k *keyFiles) Retrieve() (credentials.Value, error) {
-	access, err := readLine(k.access)
-	secret, err2 := readLine(k.secret)
-	if err = cmp.Or(err, err2); err == nil {
-		k.last = credentials.Value{AccessKeyID: access, SecretAccessKey: secret, SignerType: credentials.SignatureV4}
-		k.read = time.Now()
-	} else if k.last.AccessKeyID == "" {
+	err := k.reload()
+	if err != nil && k.last.AccessKeyID == "" {
 		return k.last, fmt.Errorf("reading the access key: %w", err)
 	}
 	return k.last, nil
+}
+
+// reload reads both files. After an error, k is unchanged.
+func (k *keyFiles) reload() error {
+	access, err := readLine(k.access)
+	if err != nil {
+		return err
+	}
+	secret, err := readLine(k.secret)
+	if err != nil {
+		return err
+	}
+
+	k.last = credentials.Value{AccessKeyID: access, SecretAccessKey: secret, SignerType: credentials.SignatureV4}
+	k.read = time.Now()
+	return nil
 }
 
 // RetrieveWithCredContext implements [credentials.Provider].
@@ -79,10 +100,12 @@ func readLine(path string) (string, error) {
 		return "", err
 	}
 	defer f.Close()
+
 	b, err := io.ReadAll(io.LimitReader(f, 4<<10))
 	if err != nil {
 		return "", err
 	}
+
 	line := strings.TrimSpace(string(b))
 	if line == "" || strings.ContainsAny(line, "\r\n") {
 		return "", fmt.Errorf("%s: want one line", path)

@@ -30,22 +30,29 @@ func (s *Backend) do(ctx context.Context, try func() error) error {
 	return s.retry.Do(ctx, upstream.RetryAlways, func() error { return classify(ctx, try()) })
 }
 
+// answerOf returns the service's error response in err, or the zero value.
+func answerOf(err error) minio.ErrorResponse {
+	answer, _ := errors.AsType[minio.ErrorResponse](err)
+	return answer
+}
+
 // noEffect reports whether the service has certainly not carried out the request.
 func noEffect(err error) bool {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {
 		return true
 	}
-	var answer minio.ErrorResponse
-	return errors.As(err, &answer) && (answer.StatusCode == http.StatusTooManyRequests || strings.HasPrefix(answer.Code, "SlowDown"))
+
+	answer := answerOf(err)
+	return answer.StatusCode == http.StatusTooManyRequests || strings.HasPrefix(answer.Code, "SlowDown")
 }
 
-// classify adds the matching upstream error and a hint to err.
+// classify adds the matching error of package upstream and a hint to err.
 func classify(ctx context.Context, err error) error {
 	var answer minio.ErrorResponse
 	var own *bodyError
 	switch {
-	case err == nil, errors.Is(err, upstream.ErrDamaged), errors.Is(err, upstream.ErrUnavailable), errors.Is(err, errNoBucket), errors.Is(err, errCallback):
+	case err == nil, isClassified(err):
 		return err
 	case errors.As(err, &own):
 		return own
@@ -54,19 +61,31 @@ func classify(ctx context.Context, err error) error {
 	case isForeign(err):
 		return foreignAnswer(err)
 	case errors.As(err, &answer):
-		if kind := answerKind(answer); kind != nil {
-			err = fmt.Errorf("%w: %w", kind, err)
-		} else {
-			err = fmt.Errorf("storage answers %s: %w", answer.Code, err)
-		}
-		if hint := hints[answer.Code]; hint != "" {
-			err = errhint.With(err, hint)
-		}
-		return err
+		return classifyAnswer(answer, err)
 	case isUntrusted(err):
 		return errhint.With(err, "check the address; if the server uses its own certificate authority, set ca_file")
 	case isNetwork(err):
 		return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
+	}
+	return err
+}
+
+// isClassified reports whether this package has made err, so that classify has nothing to add.
+func isClassified(err error) bool {
+	return errors.Is(err, upstream.ErrDamaged) || errors.Is(err, upstream.ErrUnavailable) ||
+		errors.Is(err, errNoBucket) || errors.Is(err, errCallback)
+}
+
+// classifyAnswer is like classify, for an err that contains the error response answer.
+func classifyAnswer(answer minio.ErrorResponse, err error) error {
+	if kind := answerKind(answer); kind != nil {
+		err = fmt.Errorf("%w: %w", kind, err)
+	} else {
+		err = fmt.Errorf("storage answers %s: %w", answer.Code, err)
+	}
+
+	if hint := hints[answer.Code]; hint != "" {
+		return errhint.With(err, hint)
 	}
 	return err
 }
@@ -76,12 +95,13 @@ var hints = map[string]string{
 	"InvalidAccessKeyId":           "the service does not know this access key: check the access key of the target",
 	"SignatureDoesNotMatch":        "the secret key does not belong to this access key: check both keys of the target",
 	"ExpiredToken":                 "the access key has expired: create a new one",
-	"AccessDenied":                 "the access key lacks a permission: allow it to list the bucket and to read and write its objects",
 	"AllAccessDisabled":            "the service has blocked the bucket: check your account there",
 	"RequestTimeTooSkewed":         "the clock of this machine is wrong: set it",
 	"PermanentRedirect":            "the bucket is in another region: check the region of the target",
 	"AuthorizationHeaderMalformed": "the bucket is in another region: check the region of the target",
 	"NoSuchBucket":                 "check the address of the target, or create the bucket",
+
+	"AccessDenied": "the access key lacks a permission: allow it to list the bucket and to read and write its objects",
 }
 
 // bodyError is an error that occurred while the caller's body was read.
@@ -90,7 +110,7 @@ type bodyError struct{ err error }
 func (e *bodyError) Error() string { return "reading the body: " + e.err.Error() }
 func (e *bodyError) Unwrap() error { return e.err }
 
-// answerKind returns the upstream error for a response, or nil.
+// answerKind returns the error of package upstream for a response, or nil.
 func answerKind(a minio.ErrorResponse) error {
 	switch a.Code {
 	case minio.NoSuchKey, minio.NoSuchUpload, "NoSuchVersion":
@@ -101,13 +121,15 @@ func answerKind(a minio.ErrorResponse) error {
 		return upstream.ErrExists
 	case "InvalidRange":
 		return errRange
-	case "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "QuotaExceeded", "InsufficientStorage", "EntityTooLargeForQuota":
+	case "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded", "QuotaExceeded", "InsufficientStorage",
+		"EntityTooLargeForQuota":
 		return upstream.ErrFull
 	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "ExpiredToken", "InvalidToken":
 		return upstream.ErrDenied
 	case "RequestTimeout", "OperationAborted", "IncompleteBody", "XMinioServerNotInitialized":
 		return upstream.ErrUnavailable
 	}
+
 	switch a.StatusCode {
 	case http.StatusPreconditionFailed:
 		return upstream.ErrExists
@@ -120,6 +142,7 @@ func answerKind(a minio.ErrorResponse) error {
 	case http.StatusNotImplemented:
 		return nil
 	}
+
 	if a.StatusCode >= 500 {
 		return upstream.ErrUnavailable
 	}
@@ -127,22 +150,21 @@ func answerKind(a minio.ErrorResponse) error {
 }
 
 // IsDenied reports whether the access key lacks the permission.
-func IsDenied(err error) bool {
-	var answer minio.ErrorResponse
-	return errors.As(err, &answer) && answer.Code == minio.AccessDenied
-}
+func IsDenied(err error) bool { return answerOf(err).Code == minio.AccessDenied }
 
 // isForeign reports whether a successful answer came from another server than an S3 service, such as
 // the login page of a network. The library then returns a syntax error, or an internal error
 // without a status.
 func isForeign(err error) bool {
-	var answer minio.ErrorResponse
-	var syntax *xml.SyntaxError
-	return errors.As(err, &syntax) || errors.As(err, &answer) && answer.Code == minio.InternalError && answer.StatusCode == 0
+	_, isSyntaxError := errors.AsType[*xml.SyntaxError](err)
+	answer := answerOf(err)
+	return isSyntaxError || (answer.Code == minio.InternalError && answer.StatusCode == 0)
 }
 
+// foreignAnswer returns the error for an answer that does not come from an S3 service.
 func foreignAnswer(err error) error {
-	return errhint.With(fmt.Errorf("%w: the answer does not come from an S3 service: %w", upstream.ErrUnavailable, err),
+	err = fmt.Errorf("%w: the answer does not come from an S3 service: %w", upstream.ErrUnavailable, err)
+	return errhint.With(err,
 		"open a web page: this network may want you to log in; otherwise, check the address of the target")
 }
 

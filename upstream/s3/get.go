@@ -16,19 +16,31 @@ import (
 
 func (s *Backend) Get(ctx context.Context, name string, off, n int64) (_ io.ReadCloser, _ upstream.Info, err error) {
 	defer upstream.Describe(&err, "getting %q", name)
+
 	return s.retry.Get(ctx, off, n, func(off, n int64) (io.ReadCloser, upstream.Info, error) {
-		if n != 0 {
-			r, info, err := s.get(ctx, name, off, n)
-			if !errors.Is(err, errRange) { // the range begins after the end, or the object is empty
-				return r, info, err
-			}
+		if n == 0 {
+			return s.getEmpty(ctx, name, off, n)
 		}
-		info, err := s.stat(ctx, name)
-		if _, left := upstream.CutRange(off, n, info.Size); left > 0 {
-			err = fmt.Errorf("storage refuses the range: %w", upstream.ErrDamaged)
+
+		// The service refuses a range that begins after the end, and each range of an empty object.
+		body, info, err := s.get(ctx, name, off, n)
+		if errors.Is(err, errRange) {
+			return s.getEmpty(ctx, name, off, n)
 		}
-		return http.NoBody, info, err
+		return body, info, err
 	})
+}
+
+// getEmpty is like get, for a range without bytes. S3 cannot express such a range.
+func (s *Backend) getEmpty(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	info, err := s.stat(ctx, name)
+	if err != nil {
+		return nil, upstream.Info{}, err
+	}
+	if _, length := upstream.CutRange(off, n, info.Size); length > 0 {
+		return nil, upstream.Info{}, fmt.Errorf("storage refuses the range: %w", upstream.ErrDamaged)
+	}
+	return http.NoBody, info, nil
 }
 
 // get requests a range. n must not be 0. The answer may be longer than n.
@@ -37,49 +49,75 @@ func (s *Backend) get(ctx context.Context, name string, off, n int64) (io.ReadCl
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
-	var o minio.GetObjectOptions
-	switch {
-	case off < 0:
-		o.Set("Range", fmt.Sprintf("bytes=%d", off))
-	case n > 0:
-		o.Set("Range", fmt.Sprintf("bytes=%d-%d", off, off+n-1))
-	case off > 0:
-		o.Set("Range", fmt.Sprintf("bytes=%d-", off))
-	}
-	r, found, header, err := s.core.GetObject(ctx, s.bucket, key, o)
+
+	r, found, header, err := s.core.GetObject(ctx, s.bucket, key, rangeOptions(off, n))
 	if err != nil {
 		return nil, upstream.Info{}, classify(ctx, err)
 	}
-	var start int64
-	if span := header.Get("Content-Range"); span != "" {
-		start, found.Size, err = parseContentRange(span)
-	}
-	if want, _ := upstream.CutRange(off, n, found.Size); err == nil && (found.Size < 0 || start != want) {
-		err = fmt.Errorf("storage sends from byte %d of %d, not from %d: %w", start, found.Size, off, upstream.ErrDamaged)
-	}
+	found.Size, err = checkRange(header.Get("Content-Range"), found.Size, off, n)
 	if err != nil {
 		return nil, upstream.Info{}, errors.Join(err, r.Close())
 	}
-	return body{r, func(p []byte) (int, error) {
+
+	read := func(p []byte) (int, error) {
+		// [upstream.RetryPolicy.Get] ignores this error at the end of the range.
 		n, err := r.Read(p)
-		if err == io.EOF { // package retry ignores this error at the end of the range
+		if err == io.EOF {
 			err = io.ErrUnexpectedEOF
 		}
 		return n, classify(ctx, err)
-	}}, s3Info(name, found), nil
+	}
+	return body{r, read}, s3Info(name, found), nil
+}
+
+// rangeOptions converts the range of a Get to a header.
+func rangeOptions(off, n int64) minio.GetObjectOptions {
+	var options minio.GetObjectOptions
+	switch {
+	case off < 0:
+		options.Set("Range", fmt.Sprintf("bytes=%d", off))
+	case n > 0:
+		options.Set("Range", fmt.Sprintf("bytes=%d-%d", off, off+n-1))
+	case off > 0:
+		options.Set("Range", fmt.Sprintf("bytes=%d-", off))
+	}
+	return options
+}
+
+// checkRange verifies that an answer of length bytes begins where the range of a Get begins. It returns the size of the
+// whole object. Without a contentRange, the answer is the whole object.
+func checkRange(contentRange string, length, off, n int64) (size int64, err error) {
+	var start int64
+	size = length
+	if contentRange != "" {
+		start, size, err = parseContentRange(contentRange)
+		if err != nil {
+			return 0, err
+		}
+	}
+
+	wantStart, _ := upstream.CutRange(off, n, size)
+	if size < 0 || start != wantStart {
+		return 0, fmt.Errorf("storage sends from byte %d of %d, not from %d: %w", start, size, off, upstream.ErrDamaged)
+	}
+	return size, nil
 }
 
 // parseContentRange parses "bytes 0-9/100" (RFC 9110, section 14.4).
 func parseContentRange(s string) (start, size int64, err error) {
+	// An empty range has no valid form. MinIO sends "0--1/0".
 	if strings.HasPrefix(s, "bytes ") && strings.HasSuffix(s, "/0") {
-		return 0, 0, nil // an empty range has no valid form; MinIO sends "0--1/0"
+		return 0, 0, nil
 	}
-	span, total, ok := strings.Cut(strings.TrimPrefix(s, "bytes "), "/")
-	first, last, ok2 := strings.Cut(span, "-")
-	start, err1 := strconv.ParseInt(first, 10, 64)
-	end, err2 := strconv.ParseInt(last, 10, 64)
-	size, err3 := strconv.ParseInt(total, 10, 64)
-	if !ok || !ok2 || err1 != nil || err2 != nil || err3 != nil || start < 0 || end < start || size <= end {
+
+	span, total, hasSlash := strings.Cut(strings.TrimPrefix(s, "bytes "), "/")
+	first, last, hasDash := strings.Cut(span, "-")
+	start, startErr := strconv.ParseInt(first, 10, 64)
+	end, endErr := strconv.ParseInt(last, 10, 64)
+	size, sizeErr := strconv.ParseInt(total, 10, 64)
+
+	wellFormed := hasSlash && hasDash && errors.Join(startErr, endErr, sizeErr) == nil
+	if !wellFormed || start < 0 || end < start || size <= end {
 		return 0, 0, fmt.Errorf("storage sends Content-Range %.40q: %w", s, upstream.ErrDamaged)
 	}
 	return start, size, nil

@@ -2,7 +2,6 @@ package s3
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -23,6 +22,7 @@ type Lock struct {
 
 func (l Lock) mode() minio.RetentionMode { return minio.RetentionMode(strings.ToUpper(l.Mode)) }
 
+// until returns the end of a lock that begins now.
 func (l Lock) until() time.Time { return time.Now().AddDate(0, 0, l.Days).UTC().Truncate(time.Second) }
 
 func (s *Backend) Locker() upstream.Locker {
@@ -37,23 +37,29 @@ func (s *Backend) locks(name string) bool {
 	return s.lock.Mode != "" && strings.HasPrefix(name, s.lock.Prefix)
 }
 
-func (s *Backend) Extend(ctx context.Context, name string, written time.Time) (bool, error) {
-	if !s.locks(name) || time.Since(written) < time.Duration(s.lock.Days)*12*time.Hour { // more than half of the time is left
+func (s *Backend) Extend(ctx context.Context, name string, written time.Time) (_ bool, err error) {
+	defer upstream.Describe(&err, "locking %q", name)
+
+	halfOfLock := time.Duration(s.lock.Days) * 12 * time.Hour
+	if !s.locks(name) || time.Since(written) < halfOfLock {
 		return false, nil
 	}
 	key, err := s.key(name)
-	if err == nil {
-		mode, until := s.lock.mode(), s.lock.until()
-		err = s.do(ctx, func() error {
-			return s.core.PutObjectRetention(ctx, s.bucket, key, minio.PutObjectRetentionOptions{Mode: &mode, RetainUntilDate: &until})
-		})
+	if err != nil {
+		return false, err
 	}
-	var answer minio.ErrorResponse
-	if errors.As(err, &answer) && answer.Code == minio.MethodNotAllowed { // the object is hidden by a delete marker
-		err = fmt.Errorf("%w: %w", upstream.ErrNotExist, err)
+
+	mode := s.lock.mode()
+	until := s.lock.until()
+	options := minio.PutObjectRetentionOptions{Mode: &mode, RetainUntilDate: &until}
+	err = s.do(ctx, func() error { return s.core.PutObjectRetention(ctx, s.bucket, key, options) })
+
+	// This answer means that a delete marker hides the object.
+	if answerOf(err).Code == minio.MethodNotAllowed {
+		return false, fmt.Errorf("%w: %w", upstream.ErrNotExist, err)
 	}
 	if err != nil {
-		return false, fmt.Errorf("locking %q: %w", name, err)
+		return false, err
 	}
 	return true, nil
 }
@@ -69,9 +75,11 @@ func (s *Backend) removable(ctx context.Context, key string) (version string, er
 	if err != nil {
 		return "", err
 	}
+
 	until, err := time.Parse(time.RFC3339, found.Metadata.Get("X-Amz-Object-Lock-Retain-Until-Date"))
+	retained := err == nil && time.Now().Before(until)
 	held := strings.EqualFold(found.Metadata.Get("X-Amz-Object-Lock-Legal-Hold"), "ON")
-	if held || err == nil && time.Now().Before(until) {
+	if retained || held {
 		return "", nil
 	}
 	return found.VersionID, nil
@@ -83,8 +91,7 @@ func (s *Backend) checkLock(ctx context.Context) error {
 		_, _, _, _, err := s.core.GetObjectLockConfig(ctx, s.bucket)
 		return err
 	})
-	var answer minio.ErrorResponse
-	if errors.As(err, &answer) && answer.StatusCode == http.StatusNotFound {
+	if answerOf(err).StatusCode == http.StatusNotFound {
 		return fmt.Errorf("the bucket was made without object lock: %w", err)
 	}
 	return err

@@ -19,40 +19,48 @@ import (
 	"coffer/upstream"
 )
 
-func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
+func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (id string, err error) {
+	defer upstream.Describe(&err, "starting upload of %q", name)
+
 	key, err := s.key(name)
-	err = errors.Join(err, upstream.CheckMeta(o.Meta))
-	var id string
-	if err == nil {
-		err = s.do(ctx, func() error {
-			id, err = s.core.NewMultipartUpload(ctx, s.bucket, key, s.writeOptions(name, o))
-			return err
-		})
+	if err := errors.Join(err, upstream.CheckMeta(o.Meta)); err != nil {
+		return "", err
 	}
-	if err == nil && id == "" {
-		err = fmt.Errorf("storage gives no upload id: %w", upstream.ErrDamaged)
-	}
+
+	err = s.do(ctx, func() (err error) {
+		id, err = s.core.NewMultipartUpload(ctx, s.bucket, key, s.writeOptions(name, o))
+		return err
+	})
 	if err != nil {
-		return "", fmt.Errorf("starting upload of %q: %w", name, err)
+		return "", err
+	}
+	if id == "" {
+		return "", fmt.Errorf("storage gives no upload id: %w", upstream.ErrDamaged)
 	}
 	return id, nil
 }
 
-func (s *Backend) PutPart(ctx context.Context, name, id string, number int, body io.Reader, size int64) (_ string, err error) {
+func (s *Backend) PutPart(
+	ctx context.Context, name, id string, number int, body io.Reader, size int64,
+) (_ string, err error) {
 	defer upstream.Describe(&err, "putting part %d of %q", number, name)
+
 	key, err := s.key(name)
 	if err != nil {
 		return "", err
 	}
 	if number < 1 || number > upstream.MaxParts || size < 0 || size > upstream.MaxPut {
-		return "", fmt.Errorf("part %d has %d bytes, want parts 1 to %d with at most %d bytes", number, size, upstream.MaxParts, int64(upstream.MaxPut))
+		return "", fmt.Errorf("part %d has %d bytes, want parts 1 to %d with at most %d bytes",
+			number, size, upstream.MaxParts, int64(upstream.MaxPut))
 	}
 	src, err := newSource(body, size)
 	if err != nil {
 		return "", err
 	}
+
 	var done minio.ObjectPart
-	err = s.retry.Do(ctx, func(error) bool { return src.rewind != nil }, func() error {
+	again := func(error) bool { return src.rewind != nil }
+	err = s.retry.Do(ctx, again, func() error {
 		return classify(ctx, src.send(func(r io.Reader) (err error) {
 			done, err = s.core.PutObjectPart(ctx, s.bucket, key, id, number, r, size, minio.PutObjectPartOptions{})
 			return answered(done.ETag, err)
@@ -61,52 +69,79 @@ func (s *Backend) PutPart(ctx context.Context, name, id string, number int, body
 	return unquote(done.ETag), err
 }
 
-func (s *Backend) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) CompleteMultipart(
+	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
+) (upstream.Info, error) {
 	info, err := s.complete(ctx, name, id, parts, o)
+
+	// With IfMatch, this error may also mean that the upload exists, but the object does not.
 	if o.IfMatch != "" && errors.Is(err, upstream.ErrNotExist) {
-		if cond := s.checkConditions(ctx, name, o); errors.Is(cond, upstream.ErrExists) { // the upload exists, but the object does not
-			err = cond
+		if unmet := s.checkConditions(ctx, name, o); errors.Is(unmet, upstream.ErrExists) {
+			err = unmet
 		}
 	}
+
 	upstream.Describe(&err, "completing upload of %q", name)
 	return info, err
 }
 
-func (s *Backend) complete(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) complete(
+	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
+) (upstream.Info, error) {
 	key, err := s.key(name)
-	if err = errors.Join(err, upstream.CheckParts(parts)); err != nil {
+	if err := errors.Join(err, upstream.CheckParts(parts)); err != nil {
 		return upstream.Info{}, err
 	}
 	list := make([]minio.CompletePart, len(parts))
-	for i, p := range parts {
-		list[i] = minio.CompletePart{PartNumber: p.Number, ETag: p.ETag}
+	for i, part := range parts {
+		list[i] = minio.CompletePart{PartNumber: part.Number, ETag: part.ETag}
 	}
-	lost := false // an attempt without an answer may have succeeded
+
+	answerWasLost := false
 	again := func(err error) bool {
-		lost = lost || !noEffect(err)
+		answerWasLost = answerWasLost || !noEffect(err)
 		return true
 	}
 	var done minio.UploadInfo
 	err = s.retry.Do(ctx, again, func() error {
 		return s.write(ctx, name, o, 0, true, func(use features) (err error) {
-			var opts minio.PutObjectOptions
-			setConditions(&opts, o, use)
-			done, err = s.core.CompleteMultipartUpload(ctx, s.bucket, key, id, list, opts)
+			var options minio.PutObjectOptions
+			setConditions(&options, o, use)
+			done, err = s.core.CompleteMultipartUpload(ctx, s.bucket, key, id, list, options)
 			return err
 		})
 	})
-	want := joinedETag(parts)
-	if err != nil && !(lost && want != "" && (errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrExists))) {
+
+	// An attempt without an answer may have succeeded. Then the upload is gone, or the condition no longer holds.
+	if answerWasLost && (errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrExists)) {
+		if info, ok := s.findJoined(ctx, name, parts); ok {
+			return info, nil
+		}
+	}
+	if err != nil {
 		return upstream.Info{}, err
 	}
-	info, headErr := s.Head(ctx, name) // the response does not contain the size
-	if err != nil && (headErr != nil || info.ETag != want) {
-		return upstream.Info{}, err // the object at name is from another upload
+
+	// The response does not contain the size.
+	info, err := s.Head(ctx, name)
+	if err != nil {
+		return info, err
 	}
-	if headErr == nil && err == nil && info.ETag != unquote(done.ETag) {
-		headErr = fmt.Errorf("the object was replaced immediately after the upload: %w", upstream.ErrUnavailable)
+	if info.ETag != unquote(done.ETag) {
+		return info, fmt.Errorf("the object was replaced immediately after the upload: %w", upstream.ErrUnavailable)
 	}
-	return info, headErr
+	return info, nil
+}
+
+// findJoined describes the object at name. ok means that it certainly consists of parts, and is not from another
+// upload.
+func (s *Backend) findJoined(ctx context.Context, name string, parts []upstream.Part) (_ upstream.Info, ok bool) {
+	want := joinedETag(parts)
+	if want == "" {
+		return upstream.Info{}, false
+	}
+	info, err := s.Head(ctx, name)
+	return info, err == nil && info.ETag == want
 }
 
 // joinedETag returns the ETag that an S3 service gives to an object of these parts. It returns "" if
@@ -123,73 +158,98 @@ func joinedETag(parts []upstream.Part) string {
 	return fmt.Sprintf("%x-%d", sum.Sum(nil), len(parts))
 }
 
-func (s *Backend) AbortMultipart(ctx context.Context, name, id string) error {
+func (s *Backend) AbortMultipart(ctx context.Context, name, id string) (err error) {
+	defer upstream.Describe(&err, "aborting upload of %q", name)
+
 	key, err := s.key(name)
-	if err == nil {
-		err = s.do(ctx, func() error {
-			return s.core.AbortMultipartUpload(ctx, s.bucket, key, id)
-		})
+	if err != nil {
+		return err
 	}
-	if err != nil && !errors.Is(err, upstream.ErrNotExist) {
-		return fmt.Errorf("aborting upload of %q: %w", name, err)
+
+	err = s.do(ctx, func() error { return s.core.AbortMultipartUpload(ctx, s.bucket, key, id) })
+	if errors.Is(err, upstream.ErrNotExist) {
+		return nil
 	}
-	return nil
+	return err
 }
 
 // ListMultipart implements [upstream.ObjectBackend]. MinIO lists uploads only if the prefix is the whole name
 // of an object.
 func (s *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
-	var uploads []upstream.Upload
-	key, id := "", ""
-	for {
-		var page minio.ListMultipartUploadsResult
-		err := s.do(ctx, func() (err error) {
-			page, err = s.core.ListMultipartUploads(ctx, s.bucket, s.prefix+prefix, key, id, "", 1000)
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("listing uploads: %w", err)
-		}
-		for _, u := range page.Uploads {
-			if name, ok := strings.CutPrefix(u.Key, s.prefix); ok && strings.HasPrefix(name, prefix) {
-				uploads = append(uploads, upstream.Upload{Name: name, ID: u.UploadID, Started: u.Initiated})
-			}
-		}
-		if !page.IsTruncated || page.NextKeyMarker == key && page.NextUploadIDMarker == id {
-			break
-		}
-		key, id = page.NextKeyMarker, page.NextUploadIDMarker
+	uploads, err := s.uploads(ctx, prefix)
+	if err != nil {
+		return fmt.Errorf("listing uploads: %w", err)
 	}
+
 	slices.SortStableFunc(uploads, func(a, b upstream.Upload) int { return strings.Compare(a.Name, b.Name) })
-	for _, u := range uploads {
-		if err := fn(u); err != nil {
+	for _, upload := range uploads {
+		if err := fn(upload); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// upload stores an object in parts. send sends the parts, and returns them with the sum of their sizes.
-func (s *Backend) upload(ctx context.Context, name string, o upstream.PutOptions, send sendParts) (info upstream.Info, err error) {
+// uploads returns the unfinished uploads whose names begin with prefix.
+func (s *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload, error) {
+	var uploads []upstream.Upload
+	var keyMarker, idMarker string
+	for {
+		var page minio.ListMultipartUploadsResult
+		err := s.do(ctx, func() (err error) {
+			page, err = s.core.ListMultipartUploads(ctx, s.bucket, s.prefix+prefix, keyMarker, idMarker, "", 1000)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+
+		for _, u := range page.Uploads {
+			if name, ok := strings.CutPrefix(u.Key, s.prefix); ok && strings.HasPrefix(name, prefix) {
+				uploads = append(uploads, upstream.Upload{Name: name, ID: u.UploadID, Started: u.Initiated})
+			}
+		}
+
+		advances := page.NextKeyMarker != keyMarker || page.NextUploadIDMarker != idMarker
+		if !page.IsTruncated || !advances {
+			return uploads, nil
+		}
+		keyMarker = page.NextKeyMarker
+		idMarker = page.NextUploadIDMarker
+	}
+}
+
+// upload stores an object in parts. After an error, it aborts the upload.
+func (s *Backend) upload(
+	ctx context.Context, name string, o upstream.PutOptions, send sendParts,
+) (upstream.Info, error) {
 	id, err := s.StartMultipart(ctx, name, o)
 	if err != nil {
-		return info, err
+		return upstream.Info{}, err
 	}
-	parts, size, err := send(id)
-	if err == nil {
-		info, err = s.CompleteMultipart(ctx, name, id, parts, o)
-	}
-	if err == nil && info.Size != size {
-		err = fmt.Errorf("storage has %d bytes of %d: %w", info.Size, size, upstream.ErrDamaged)
-	}
-	if err != nil {
+	abort := func(cause error) error {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 30*time.Second)
 		defer cancel()
-		return upstream.Info{}, errors.Join(err, s.AbortMultipart(ctx, name, id))
+		return errors.Join(cause, s.AbortMultipart(ctx, name, id))
+	}
+
+	parts, size, err := send(id)
+	if err != nil {
+		return upstream.Info{}, abort(err)
+	}
+
+	info, err := s.CompleteMultipart(ctx, name, id, parts, o)
+	if err != nil {
+		return upstream.Info{}, abort(err)
+	}
+	if info.Size != size {
+		err := fmt.Errorf("storage has %d bytes of %d: %w", info.Size, size, upstream.ErrDamaged)
+		return upstream.Info{}, abort(err)
 	}
 	return info, nil
 }
 
+// sendParts sends the parts of the upload id, and returns them with the sum of their sizes.
 type sendParts func(id string) (parts []upstream.Part, size int64, err error)
 
 // readPart returns the next partSize bytes of body, or fewer at its end. The library's own upload of a stream is not
@@ -203,31 +263,54 @@ func readPart(body io.Reader) ([]byte, error) {
 }
 
 // putUnknown stores a body of unknown size.
-func (s *Backend) putUnknown(ctx context.Context, name string, body io.Reader, o upstream.PutOptions) (upstream.Info, error) {
-	next, err := readPart(body)
-	if err == nil && len(next) < partSize {
-		return s.put(ctx, name, bytes.NewReader(next), int64(len(next)), o)
-	}
-	if err == nil {
-		err = s.checkConditions(ctx, name, o) // avoids a useless upload; CompleteMultipart checks again
-	}
+func (s *Backend) putUnknown(
+	ctx context.Context, name string, body io.Reader, o upstream.PutOptions,
+) (upstream.Info, error) {
+	first, err := readPart(body)
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	return s.upload(ctx, name, o, func(id string) (_ []upstream.Part, size int64, err error) {
-		g, ctx := errgroup.WithContext(ctx)
-		g.SetLimit(3)
-		parts, n := make([]upstream.Part, upstream.MaxParts+1), 0 // PutPart refuses the last number
-		for ; len(next) > 0 && n < len(parts) && ctx.Err() == nil; n++ {
-			part, data := &parts[n], next
-			part.Number, size = n+1, size+int64(len(data))
-			g.Go(func() (err error) {
-				part.ETag, err = s.PutPart(ctx, name, id, part.Number, bytes.NewReader(data), int64(len(data)))
-				return err
-			})
-			next, err = readPart(body)
-		}
-		stopped := ctx.Err() // an upload that has stopped early must not be completed
-		return parts[:n], size, cmp.Or(err, g.Wait(), stopped)
+	if len(first) < partSize {
+		return s.put(ctx, name, bytes.NewReader(first), int64(len(first)), o)
+	}
+
+	// This check avoids a useless upload. CompleteMultipart checks again.
+	if err := s.checkConditions(ctx, name, o); err != nil {
+		return upstream.Info{}, err
+	}
+	return s.upload(ctx, name, o, func(id string) ([]upstream.Part, int64, error) {
+		// This function gives up the buffer, so that its memory is freed when the first part has been sent.
+		data := first
+		first = nil
+		return s.sendStream(ctx, name, id, data, body)
 	})
+}
+
+// sendStream sends data, and then the rest of body, as the parts of the upload id.
+func (s *Backend) sendStream(
+	ctx context.Context, name, id string, data []byte, body io.Reader,
+) (_ []upstream.Part, size int64, _ error) {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(3)
+
+	// There is room for one part too many. PutPart refuses its number, so a body that is too long is an error.
+	parts := make([]upstream.Part, 0, upstream.MaxParts+1)
+	var readErr error
+	for len(data) > 0 && len(parts) < cap(parts) && ctx.Err() == nil {
+		parts = append(parts, upstream.Part{Number: len(parts) + 1})
+		part := &parts[len(parts)-1]
+		content := bytes.NewReader(data)
+		size += content.Size()
+		group.Go(func() (err error) {
+			part.ETag, err = s.PutPart(ctx, name, id, part.Number, content, content.Size())
+			return err
+		})
+
+		data, readErr = readPart(body)
+	}
+
+	// An upload that has stopped early must not be completed. Wait cancels ctx, so this is checked first.
+	stopped := ctx.Err()
+	sendErr := group.Wait()
+	return parts, size, cmp.Or(readErr, sendErr, stopped)
 }

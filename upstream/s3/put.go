@@ -19,82 +19,106 @@ import (
 
 // Put implements [upstream.Backend]. It sends a long body of unknown size as a multipart upload, with
 // at most four buffers.
-func (s *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
 	info, err := s.put(ctx, name, body, size, o)
+
+	// No ETag matches an absent object.
 	if o.IfMatch != "" && errors.Is(err, upstream.ErrNotExist) {
-		err = fmt.Errorf("%w: %w", upstream.ErrExists, err) // the ETag does not match an absent object
+		err = fmt.Errorf("%w: %w", upstream.ErrExists, err)
 	}
 	upstream.Describe(&err, "putting %q", name)
 	return info, err
 }
 
-func (s *Backend) put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
-	key, err := s.key(name)
-	if err = errors.Join(err, upstream.CheckMeta(o.Meta)); err != nil {
+func (s *Backend) put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
+	_, err := s.key(name)
+	if err := errors.Join(err, upstream.CheckMeta(o.Meta)); err != nil {
 		return upstream.Info{}, err
 	}
 	if size < 0 {
 		return s.putUnknown(ctx, name, body, o)
 	}
 	if size > upstream.MaxPut {
-		return upstream.Info{}, fmt.Errorf("the object has %d bytes, and one upload can have at most %d", size, int64(upstream.MaxPut))
+		return upstream.Info{}, fmt.Errorf("the object has %d bytes, and one upload can have at most %d",
+			size, int64(upstream.MaxPut))
 	}
+
 	src, err := newSource(body, size)
 	if err != nil {
 		return upstream.Info{}, err
 	}
 	var want features
-	if src.summable() || size > 0 && s.locks(name) { // object lock requires a checksum
+	lockNeedsChecksum := size > 0 && s.locks(name)
+	if src.summable() || lockNeedsChecksum {
 		want = checksums
 	}
-	return s.retry.Put(ctx, s, name, src.body, func() (upstream.Info, error) {
-		var done minio.UploadInfo
-		err := s.write(ctx, name, o, want, src.rewind != nil, func(use features) (err error) {
-			opts := s.writeOptions(name, o)
-			setConditions(&opts, o, use)
-			var crc, digest string
-			unsigned := !src.summable() && s.sendsUnsignedChunks()
-			switch {
-			case src.summable() && use&checksums != 0:
-				crc, err = src.checksum(minio.ChecksumCRC32C.Hasher())
-				opts.UserMetadata["x-amz-checksum-crc32c"], opts.DisableContentSha256 = crc, true // the library sends it as a header
-			case src.summable():
-				digest, err = src.checksum(md5.New())
-				opts.DisableContentSha256 = true
-			case unsigned:
-				opts.Checksum = minio.ChecksumCRC32C
-				opts.DisableContentSha256 = true
-			case use&checksums != 0:
-				opts.Checksum = minio.ChecksumCRC32C // in a trailer
-			}
-			if err != nil {
-				return err
-			}
 
-			err = src.send(func(r io.Reader) (err error) {
-				done, err = s.core.PutObject(ctx, s.bucket, key, r, size, digest, "", opts)
-				return answered(done.ETag, err)
-			})
-			if unsigned {
-				return s.checkUnsignedChunks(ctx, done, err)
-			}
-			if crc != "" && done.ChecksumCRC32C == crc {
-				s.verifies.Store(true)
-			}
+	return s.retry.Put(ctx, s, name, src.body, func() (upstream.Info, error) {
+		var etag string
+		err := s.write(ctx, name, o, want, src.rewind != nil, func(use features) (err error) {
+			etag, err = s.sendObject(ctx, name, src, o, use)
 			return err
 		})
 		if err != nil {
 			return upstream.Info{}, err
 		}
-		return upstream.Info{Name: name, Size: size, ModTime: time.Now(), ETag: unquote(done.ETag), Meta: o.Meta}, nil
+		return upstream.Info{Name: name, Size: size, ModTime: time.Now(), ETag: etag, Meta: o.Meta}, nil
 	})
+}
+
+// sendObject sends one PUT request with the features use. It chooses the checksum as described at [Backend].
+func (s *Backend) sendObject(
+	ctx context.Context, name string, src *source, o upstream.PutOptions, use features,
+) (etag string, err error) {
+	options := s.writeOptions(name, o)
+	setConditions(&options, o, use)
+
+	var crc, md5Sum string
+	unsigned := !src.summable() && s.sendsUnsignedChunks()
+	switch {
+	case src.summable() && use&checksums != 0:
+		// The library sends this key of the metadata as a header.
+		crc, err = src.checksum(minio.ChecksumCRC32C.Hasher())
+		options.UserMetadata["x-amz-checksum-crc32c"] = crc
+		options.DisableContentSha256 = true
+	case src.summable():
+		md5Sum, err = src.checksum(md5.New())
+		options.DisableContentSha256 = true
+	case unsigned:
+		options.Checksum = minio.ChecksumCRC32C
+		options.DisableContentSha256 = true
+	case use&checksums != 0:
+		// The library sends this checksum in a trailer.
+		options.Checksum = minio.ChecksumCRC32C
+	}
+	if err != nil {
+		return "", err
+	}
+
+	var done minio.UploadInfo
+	err = src.send(func(r io.Reader) (err error) {
+		done, err = s.core.PutObject(ctx, s.bucket, s.prefix+name, r, src.size, md5Sum, "", options)
+		return answered(done.ETag, err)
+	})
+
+	if unsigned {
+		err = s.checkUnsignedChunks(ctx, done, err)
+	}
+	if crc != "" && done.ChecksumCRC32C == crc {
+		s.verifies.Store(true)
+	}
+	return unquote(done.ETag), err
 }
 
 // answered returns err, or an error if a successful answer has no ETag. Such an answer
 // does not come from an S3 service, or the service failed after it had begun to answer.
 func answered(etag string, err error) error {
 	if err == nil && etag == "" {
-		err = foreignAnswer(errors.New("no ETag"))
+		return foreignAnswer(errors.New("no ETag"))
 	}
 	return err
 }
@@ -103,7 +127,8 @@ func answered(etag string, err error) error {
 func (s *Backend) writeOptions(name string, o upstream.PutOptions) minio.PutObjectOptions {
 	opts := minio.PutObjectOptions{UserMetadata: metaHeaders(o.Meta), StorageClass: s.class}
 	if s.locks(name) {
-		opts.Mode, opts.RetainUntilDate = s.lock.mode(), s.lock.until()
+		opts.Mode = s.lock.mode()
+		opts.RetainUntilDate = s.lock.until()
 	}
 	return opts
 }
@@ -118,6 +143,7 @@ func metaHeaders(meta map[string]string) map[string]string {
 	return headers
 }
 
+// setConditions adds the conditions of o to a request, if they are among the features use.
 func setConditions(opts *minio.PutObjectOptions, o upstream.PutOptions, use features) {
 	if use&conditions == 0 {
 		return
@@ -138,7 +164,8 @@ type source struct {
 }
 
 func newSource(body io.Reader, size int64) (*source, error) {
-	if size == 0 { // the library does not read an empty body
+	// The library does not read an empty body, so it would not notice one that is longer.
+	if size == 0 {
 		if _, err := upstream.CopyBody(context.Background(), io.Discard, body, 0); err != nil {
 			return nil, &bodyError{err}
 		}
@@ -159,11 +186,10 @@ func (s *source) summable() bool {
 
 // checksum returns the sum of a summable body in base64.
 func (s *source) checksum(sum hash.Hash) (string, error) {
-	err := s.rewind()
-	if err == nil {
-		_, err = upstream.CopyBody(context.Background(), sum, s.body, s.size)
+	if err := s.rewind(); err != nil {
+		return "", &bodyError{err}
 	}
-	if err != nil {
+	if _, err := upstream.CopyBody(context.Background(), sum, s.body, s.size); err != nil {
 		return "", &bodyError{err}
 	}
 	return base64.StdEncoding.EncodeToString(sum.Sum(nil)), nil
@@ -176,10 +202,12 @@ func (s *source) send(fn func(io.Reader) error) error {
 			return &bodyError{err}
 		}
 	}
-	b := &sentBody{exact: upstream.ExactBody(s.body, s.size)}
-	err := fn(b)
-	if own := b.stop(s.rewind != nil); own != nil && err != nil {
-		return &bodyError{own}
+
+	sent := &sentBody{exact: upstream.ExactBody(s.body, s.size)}
+	err := fn(sent)
+	readErr := sent.stop(s.rewind != nil)
+	if err != nil && readErr != nil {
+		return &bodyError{readErr}
 	}
 	return err
 }
@@ -197,12 +225,14 @@ type sentBody struct {
 func (b *sentBody) Read(p []byte) (int, error) {
 	b.reading.Lock()
 	defer b.reading.Unlock()
+
 	b.mu.Lock()
 	stopped := b.stopped
 	b.mu.Unlock()
 	if stopped {
 		return 0, errors.New("request is over")
 	}
+
 	n, err := b.exact.Read(p)
 	if err != nil && err != io.EOF {
 		b.mu.Lock()
@@ -219,6 +249,7 @@ func (b *sentBody) stop(wait bool) error {
 	b.stopped = true
 	err := b.err
 	b.mu.Unlock()
+
 	if wait {
 		b.reading.Lock()
 		defer b.reading.Unlock()
@@ -230,40 +261,57 @@ func (b *sentBody) stop(wait bool) error {
 // before it copies, which is not atomic.
 func (s *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.Describe(&err, "copying %q to %q", src, dst)
-	from, err := s.key(src)
-	to, err2 := s.key(dst)
-	if err = errors.Join(err, err2, upstream.CheckMeta(o.Meta)); err != nil {
+
+	_, srcErr := s.key(src)
+	_, dstErr := s.key(dst)
+	if err := errors.Join(srcErr, dstErr, upstream.CheckMeta(o.Meta)); err != nil {
 		return upstream.Info{}, err
 	}
 	if err := s.checkConditions(ctx, dst, o); err != nil {
 		return upstream.Info{}, err
 	}
-	info, err := s.Head(ctx, src)
-	if err == nil {
-		err = o.CheckSource(info)
-	}
+
+	original, err := s.Head(ctx, src)
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	if info.Size > s.maxCopy {
-		return s.copyParts(ctx, dst, to, from, info, o)
+	if err := o.CheckSource(original); err != nil {
+		return upstream.Info{}, err
 	}
+
+	if original.Size > s.maxCopy {
+		return s.copyParts(ctx, dst, original, o)
+	}
+	return s.copyWhole(ctx, dst, original, o)
+}
+
+// copyIfMatch is the header that makes the service copy only the version whose size is known.
+const copyIfMatch = "x-amz-copy-source-if-match"
+
+// copyWhole copies an object with one request.
+func (s *Backend) copyWhole(
+	ctx context.Context, dst string, src upstream.Info, o upstream.PutOptions,
+) (upstream.Info, error) {
 	headers := metaHeaders(o.Meta)
 	headers["x-amz-metadata-directive"] = "REPLACE"
-	headers["x-amz-copy-source-if-match"] = info.ETag // copy the version whose size is known
+	headers[copyIfMatch] = src.ETag
 	headers["Content-Type"] = "application/octet-stream"
-	for k, v := range s.writeOptions(dst, upstream.PutOptions{}).Header() {
-		headers[k] = v[0]
+	for key, values := range s.writeOptions(dst, upstream.PutOptions{}).Header() {
+		headers[key] = values[0]
 	}
+
 	var done minio.ObjectInfo
-	err = s.do(ctx, func() error {
-		done, err = s.core.CopyObject(ctx, s.bucket, from, s.bucket, to, headers, minio.CopySrcOptions{}, minio.PutObjectOptions{})
+	err := s.do(ctx, func() (err error) {
+		done, err = s.core.CopyObject(ctx, s.bucket, s.prefix+src.Name, s.bucket, s.prefix+dst,
+			headers, minio.CopySrcOptions{}, minio.PutObjectOptions{})
 		return answered(done.ETag, err)
 	})
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	return upstream.Info{Name: dst, Size: info.Size, ModTime: done.LastModified, ETag: unquote(done.ETag), Meta: o.Meta}, nil
+
+	etag := unquote(done.ETag)
+	return upstream.Info{Name: dst, Size: src.Size, ModTime: done.LastModified, ETag: etag, Meta: o.Meta}, nil
 }
 
 // checkConditions returns an error if the conditions of o do not hold.
@@ -272,17 +320,25 @@ func (s *Backend) checkConditions(ctx context.Context, name string, o upstream.P
 }
 
 // copyParts copies an object that is too large for one request.
-func (s *Backend) copyParts(ctx context.Context, dst, to, from string, info upstream.Info, o upstream.PutOptions) (upstream.Info, error) {
+func (s *Backend) copyParts(
+	ctx context.Context, dst string, src upstream.Info, o upstream.PutOptions,
+) (upstream.Info, error) {
 	return s.upload(ctx, dst, o, func(id string) (parts []upstream.Part, size int64, err error) {
-		for off := int64(0); off < info.Size && err == nil; off += s.maxCopy {
+		for off := int64(0); off < src.Size; off += s.maxCopy {
+			number := len(parts) + 1
+			length := min(s.maxCopy, src.Size-off)
+
 			var done minio.CompletePart
-			err = s.do(ctx, func() (err error) {
-				done, err = s.core.CopyObjectPart(ctx, s.bucket, from, s.bucket, to, id, len(parts)+1,
-					off, min(s.maxCopy, info.Size-off), map[string]string{"x-amz-copy-source-if-match": info.ETag})
+			err := s.do(ctx, func() (err error) {
+				done, err = s.core.CopyObjectPart(ctx, s.bucket, s.prefix+src.Name, s.bucket, s.prefix+dst,
+					id, number, off, length, map[string]string{copyIfMatch: src.ETag})
 				return answered(done.ETag, err)
 			})
-			parts = append(parts, upstream.Part{Number: len(parts) + 1, ETag: unquote(done.ETag)})
+			if err != nil {
+				return nil, 0, err
+			}
+			parts = append(parts, upstream.Part{Number: number, ETag: unquote(done.ETag)})
 		}
-		return parts, info.Size, err
+		return parts, src.Size, nil
 	})
 }

@@ -33,21 +33,28 @@ const (
 func (s *Backend) negotiate(want features, again bool, send func(use features) error) (err error) {
 	want &^= features(s.refused.Load())
 	for _, without := range []features{0, checksums, conditions, checksums | conditions} {
+		// Only wanted features can be left out.
 		if without&^want != 0 {
 			continue
 		}
+
 		err = send(want &^ without)
-		var answer minio.ErrorResponse
-		errors.As(err, &answer)
-		missing := answer.StatusCode == http.StatusNotImplemented || answer.Code == minio.NotImplemented
-		switch {
-		case err == nil:
+		if err == nil {
 			s.refused.Or(uint32(without))
 			return nil
-		case !again && missing && want != 0: // the caller's next attempt has one feature less
+		}
+
+		answer := answerOf(err)
+		notImplemented := answer.StatusCode == http.StatusNotImplemented || answer.Code == minio.NotImplemented
+		unexplained := answer.StatusCode == http.StatusBadRequest && answerKind(answer) == nil
+		switch {
+		case again && (notImplemented || unexplained):
+			continue
+		case notImplemented && want != 0:
+			// This body cannot be sent again, but the caller's next attempt has one feature less.
 			s.refused.Or(uint32(cmp.Or(want&checksums, conditions)))
 			return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
-		case !again, !missing && (answer.StatusCode != http.StatusBadRequest || answerKind(answer) != nil):
+		default:
 			return err
 		}
 	}
@@ -56,10 +63,13 @@ func (s *Backend) negotiate(want features, again bool, send func(use features) e
 
 // write sends a request that creates the object at name, if the conditions of o hold. It looks at the object first,
 // because some services refuse conditions and others ignore them. Only a service that supports them makes this atomic.
-func (s *Backend) write(ctx context.Context, name string, o upstream.PutOptions, want features, again bool, send func(use features) error) error {
+func (s *Backend) write(
+	ctx context.Context, name string, o upstream.PutOptions, want features, again bool, send func(use features) error,
+) error {
 	if err := o.CheckConditions(func() (upstream.Info, error) { return s.stat(ctx, name) }); err != nil {
 		return err
 	}
+
 	if o.IfAbsent || o.IfMatch != "" {
 		want |= conditions
 	}
@@ -79,18 +89,21 @@ func (l locator) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err != nil || !req.URL.Query().Has("location") || !slices.Contains(refusals, resp.StatusCode) {
 		return resp, err
 	}
+
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
 	if err := errors.Join(err, resp.Body.Close()); err != nil {
 		return nil, err
 	}
+
 	var answer minio.ErrorResponse
 	_ = xml.Unmarshal(body, &answer) // a refusal need not have a body
 	if answerKind(answer) == nil {
 		region := cmp.Or(answer.Region, resp.Header.Get("X-Amz-Bucket-Region"))
-		if m := regionInHost.FindStringSubmatch(req.URL.Host); m != nil {
-			region = cmp.Or(region, m[1])
+		if match := regionInHost.FindStringSubmatch(req.URL.Host); match != nil {
+			region = cmp.Or(region, match[1])
 		}
-		resp.StatusCode, body = http.StatusOK, []byte("<LocationConstraint>"+region+"</LocationConstraint>")
+		resp.StatusCode = http.StatusOK
+		body = []byte("<LocationConstraint>" + region + "</LocationConstraint>")
 	}
 	resp.Body = io.NopCloser(bytes.NewReader(body))
 	return resp, nil

@@ -38,6 +38,7 @@ type Backend struct {
 // New returns the bucket of c. It reads the access key, and sends no request.
 func New(c Config) (_ *Backend, err error) {
 	defer upstream.Describe(&err, "s3 bucket %q at %s", c.Bucket, c.Endpoint)
+
 	u, err := url.Parse(c.Endpoint)
 	if err != nil {
 		return nil, err
@@ -50,6 +51,7 @@ func New(c Config) (_ *Backend, err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	core, err := minio.NewCore(u.Host, &minio.Options{
 		Creds:      creds,
 		Secure:     u.Scheme == "https",
@@ -60,9 +62,17 @@ func New(c Config) (_ *Backend, err error) {
 	if err != nil {
 		return nil, err
 	}
+
+	retries := max(cmp.Or(c.Retries, upstream.DefaultRetries), 0)
 	return &Backend{
-		core: *core, class: c.Class, lock: c.Lock, bucket: c.Bucket, prefix: c.Prefix, region: c.Region,
-		retry: upstream.RetryPolicy{Retries: max(cmp.Or(c.Retries, upstream.DefaultRetries), 0), Log: c.Log}, maxCopy: maxCopy,
+		core:    *core,
+		class:   c.Class,
+		lock:    c.Lock,
+		bucket:  c.Bucket,
+		prefix:  c.Prefix,
+		region:  c.Region,
+		retry:   upstream.RetryPolicy{Retries: retries, Log: c.Log},
+		maxCopy: maxCopy,
 	}, nil
 }
 
@@ -75,30 +85,39 @@ func (s *Backend) Create(ctx context.Context) error { return s.check(ctx, true) 
 // Close implements [upstream.Backend]. Idle connections expire.
 func (s *Backend) Close() error { return nil }
 
-func (s *Backend) check(ctx context.Context, create bool) error {
-	err := s.do(ctx, func() error {
-		ok, err := s.core.BucketExists(ctx, s.bucket)
-		if err == nil && !ok {
+// check verifies that the bucket exists, and that it has object lock if s needs it. With create, it creates a missing
+// bucket.
+func (s *Backend) check(ctx context.Context, create bool) (err error) {
+	defer upstream.Describe(&err, "s3 bucket %q at %s", s.bucket, s.core.EndpointURL())
+
+	err = s.do(ctx, func() error {
+		exists, err := s.core.BucketExists(ctx, s.bucket)
+		if err == nil && !exists {
 			return errNoBucket
 		}
 		return err
 	})
 	if errors.Is(err, errNoBucket) && create {
-		err = s.do(ctx, func() error {
-			return s.core.MakeBucket(ctx, s.bucket, minio.MakeBucketOptions{Region: s.region, ObjectLocking: s.lock.Mode != ""})
-		})
-		var answer minio.ErrorResponse
-		if errors.As(err, &answer) && answer.Code == minio.BucketAlreadyOwnedByYou {
-			err = nil
-		}
-	}
-	if err == nil && s.lock.Mode != "" {
-		err = s.checkLock(ctx)
+		err = s.createBucket(ctx)
 	}
 	if err != nil {
-		return fmt.Errorf("s3 bucket %q at %s: %w", s.bucket, s.core.EndpointURL(), err)
+		return err
 	}
-	return nil
+
+	if s.lock.Mode == "" {
+		return nil
+	}
+	return s.checkLock(ctx)
+}
+
+// createBucket creates the bucket. It also succeeds if another request of this owner has just done so.
+func (s *Backend) createBucket(ctx context.Context) error {
+	options := minio.MakeBucketOptions{Region: s.region, ObjectLocking: s.lock.Mode != ""}
+	err := s.do(ctx, func() error { return s.core.MakeBucket(ctx, s.bucket, options) })
+	if answerOf(err).Code == minio.BucketAlreadyOwnedByYou {
+		return nil
+	}
+	return err
 }
 
 // Limits of S3.
@@ -112,10 +131,12 @@ func (s *Backend) key(name string) (string, error) {
 	if err := upstream.CheckName(name); err != nil {
 		return "", err
 	}
-	if len(s.prefix)+len(name) > upstream.MaxName {
-		return "", fmt.Errorf("object name of %d bytes with its prefix, want at most %d", len(s.prefix)+len(name), upstream.MaxName)
+
+	key := s.prefix + name
+	if len(key) > upstream.MaxName {
+		return "", fmt.Errorf("object name of %d bytes with its prefix, want at most %d", len(key), upstream.MaxName)
 	}
-	return s.prefix + name, nil
+	return key, nil
 }
 
 func (s *Backend) ListsLate() bool { return false }
@@ -131,60 +152,79 @@ func (s *Backend) Head(ctx context.Context, name string) (info upstream.Info, er
 }
 
 // stat is one attempt of Head.
-func (s *Backend) stat(ctx context.Context, name string) (upstream.Info, error) {
+func (s *Backend) stat(ctx context.Context, name string) (_ upstream.Info, err error) {
+	defer upstream.Describe(&err, "describing %q", name)
+
 	key, err := s.key(name)
-	var found minio.ObjectInfo
-	if err == nil {
-		found, err = s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
-		err = classify(ctx, err)
-	}
-	if err == nil && found.Size < 0 {
-		err = fmt.Errorf("storage gives no size: %w", upstream.ErrDamaged)
-	}
 	if err != nil {
-		return upstream.Info{}, fmt.Errorf("describing %q: %w", name, err)
+		return upstream.Info{}, err
+	}
+
+	found, err := s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
+	if err != nil {
+		return upstream.Info{}, classify(ctx, err)
+	}
+	if found.Size < 0 {
+		return upstream.Info{}, fmt.Errorf("storage gives no size: %w", upstream.ErrDamaged)
 	}
 	return s3Info(name, found), nil
 }
 
 // s3Info converts the description of an object. Meta contains only the metadata that coffer has stored.
 func s3Info(name string, found minio.ObjectInfo) upstream.Info {
-	info := upstream.Info{Name: name, Size: found.Size, ModTime: found.LastModified, ETag: unquote(found.ETag), Meta: make(map[string]string)}
-	for k, v := range found.UserMetadata {
-		info.Meta[strings.ToLower(k)] = v
+	meta := make(map[string]string)
+	for key, value := range found.UserMetadata {
+		meta[strings.ToLower(key)] = value
 	}
-	return info
+	return upstream.Info{
+		Name:    name,
+		Size:    found.Size,
+		ModTime: found.LastModified,
+		ETag:    unquote(found.ETag),
+		Meta:    meta,
+	}
 }
 
 func unquote(etag string) string { return strings.Trim(etag, `"`) }
 
 func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	last := s.prefix + after
-	if after == "" {
-		last = ""
+	// last is the key after which the next attempt continues.
+	last := ""
+	if after != "" {
+		last = s.prefix + after
 	}
-	var called error // of fn
+
+	var fnErr error
 	err := s.do(ctx, func() error {
-		noOwner := false
-		for o := range s.core.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{
-			Prefix: s.prefix + prefix, StartAfter: last, Recursive: true, FetchOwner: &noOwner,
-		}) {
-			if o.Err != nil {
-				return o.Err
+		options := minio.ListObjectsOptions{
+			Prefix:     s.prefix + prefix,
+			StartAfter: last,
+			Recursive:  true,
+			FetchOwner: new(bool),
+		}
+		for object := range s.core.ListObjectsIter(ctx, s.bucket, options) {
+			if err := checkListed(object, options.Prefix, last); err != nil {
+				return err
 			}
-			if last != "" && o.Key <= last || !strings.HasPrefix(o.Key, s.prefix+prefix) {
-				return fmt.Errorf("storage lists %q after %q, in the wrong order or outside the folder: %w", o.Key, last, upstream.ErrDamaged)
-			}
-			last = o.Key // another attempt continues here
-			info := upstream.Info{Name: o.Key[len(s.prefix):], Size: o.Size, ModTime: o.LastModified, ETag: unquote(o.ETag)}
-			if called = fn(info); called != nil {
+
+			last = object.Key
+			fnErr = fn(upstream.Info{
+				Name:    object.Key[len(s.prefix):],
+				Size:    object.Size,
+				ModTime: object.LastModified,
+				ETag:    unquote(object.ETag),
+			})
+			if fnErr != nil {
 				return errCallback
 			}
 		}
-		return ctx.Err() // the iterator returns no error when ctx is done
+
+		// The iterator returns no error when ctx is done.
+		return ctx.Err()
 	})
+
 	if errors.Is(err, errCallback) {
-		return called
+		return fnErr
 	}
 	if err != nil {
 		return fmt.Errorf("listing %q: %w", prefix, err)
@@ -192,24 +232,53 @@ func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 	return nil
 }
 
+// checkListed returns the error of an entry in a listing. The key of the entry must begin with prefix, and follow the
+// key last.
+func checkListed(object minio.ObjectInfo, prefix, last string) error {
+	if object.Err != nil {
+		return object.Err
+	}
+
+	inOrder := last == "" || object.Key > last
+	if !inOrder || !strings.HasPrefix(object.Key, prefix) {
+		return fmt.Errorf("storage lists %q after %q, in the wrong order or outside the folder: %w",
+			object.Key, last, upstream.ErrDamaged)
+	}
+	return nil
+}
+
 func (s *Backend) Delete(ctx context.Context, name string) error {
-	key, err := s.key(name)
-	var version string
-	if err == nil && s.locks(name) {
-		version, err = s.removable(ctx, key)
-	}
-	remove := func() error {
-		return s.core.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{VersionID: version})
-	}
-	if err == nil {
-		err = s.do(ctx, remove)
-	}
-	if version != "" && IsDenied(err) { // some access keys may hide objects, but not delete versions
-		version = ""
-		err = s.do(ctx, remove)
-	}
+	err := s.delete(ctx, name)
 	if err != nil && !errors.Is(err, upstream.ErrNotExist) {
 		return fmt.Errorf("deleting %q: %w", name, err)
 	}
 	return nil
+}
+
+// delete deletes an object. In a bucket with object lock, it deletes the current version if it may, and otherwise only
+// hides the object.
+func (s *Backend) delete(ctx context.Context, name string) error {
+	key, err := s.key(name)
+	if err != nil {
+		return err
+	}
+	remove := func(version string) error {
+		options := minio.RemoveObjectOptions{VersionID: version}
+		return s.do(ctx, func() error { return s.core.RemoveObject(ctx, s.bucket, key, options) })
+	}
+	if !s.locks(name) {
+		return remove("")
+	}
+
+	version, err := s.removable(ctx, key)
+	if err != nil {
+		return err
+	}
+	err = remove(version)
+
+	// Some access keys may hide objects, but not delete versions.
+	if version != "" && IsDenied(err) {
+		return remove("")
+	}
+	return err
 }

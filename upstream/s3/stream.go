@@ -28,13 +28,14 @@ func (s *Backend) sendsUnsignedChunks() bool {
 // error is [upstream.ErrUnavailable], and all later streams are signed. A service that refuses a long body may also
 // close the connection before its response arrives.
 func (s *Backend) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo, err error) error {
-	if _, own := errors.AsType[*bodyError](err); own || (err != nil && ctx.Err() != nil) {
+	_, bodyFailed := errors.AsType[*bodyError](err)
+	cancelled := err != nil && ctx.Err() != nil
+	if bodyFailed || cancelled {
 		return err
 	}
 
 	refusals := []int{http.StatusBadRequest, http.StatusForbidden, http.StatusLengthRequired, http.StatusNotImplemented}
-	answer, _ := errors.AsType[minio.ErrorResponse](err)
-	refused := slices.Contains(refusals, answer.StatusCode) || isNetwork(err)
+	refused := slices.Contains(refusals, answerOf(err).StatusCode) || isNetwork(err)
 	ignored := err == nil && done.ChecksumCRC32C == ""
 	if !refused && !ignored {
 		return err

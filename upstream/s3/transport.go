@@ -43,27 +43,37 @@ func newTransport(c Config) (*transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.MaxIdleConnsPerHost, t.MaxIdleConns = 64, 0
-	t.ReadBufferSize, t.WriteBufferSize = 16<<10, 16<<10
-	t.DisableCompression = true // data is encrypted, so compression would only waste time
-	t.ForceAttemptHTTP2 = false // several connections are faster than one
-	t.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: authorities}
+
+	base := http.DefaultTransport.(*http.Transport).Clone()
+	base.MaxIdleConnsPerHost = 64
+	base.MaxIdleConns = 0
+	base.ReadBufferSize = 16 << 10
+	base.WriteBufferSize = 16 << 10
+	base.TLSClientConfig = &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: authorities}
+
+	// The data is encrypted, so compression would only waste time.
+	base.DisableCompression = true
+
+	// Several connections are faster than one.
+	base.ForceAttemptHTTP2 = false
+
 	return &transport{
-		base: cmp.Or[http.RoundTripper](c.Transport, t), timeout: cmp.Or(c.Timeout, 30*time.Second), limits: c.Limits,
+		base:     cmp.Or[http.RoundTripper](c.Transport, base),
+		timeout:  cmp.Or(c.Timeout, 30*time.Second),
+		limits:   c.Limits,
 		requests: c.Metrics.Family("requests_total", "Requests sent to the storage.", "method", "result"),
-		bytes:    c.Metrics.Family("bytes_total", "Bytes of bodies sent to the storage and received from it.", "direction"),
+		bytes: c.Metrics.Family("bytes_total",
+			"Bytes of bodies sent to the storage and received from it.", "direction"),
 	}, nil
 }
 
 func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
-	timeout := t.timeout
-	if req.URL.Query().Has("uploadId") && req.Method == http.MethodPost || req.Header.Get("X-Amz-Copy-Source") != "" {
-		timeout *= 10 // the service joins or copies data before it answers
-	}
+	timeout := t.timeoutFor(req)
 	ctx, cancel := context.WithCancelCause(req.Context())
 	idle := func() { cancel(fmt.Errorf("%w: no progress for %v", upstream.ErrUnavailable, timeout)) }
-	var answered atomic.Bool // the body may still be read after the answer has begun
+
+	// The body of the request may still be read after the answer has begun, which restarts the timer.
+	var answered atomic.Bool
 	timer := time.AfterFunc(timeout, func() {
 		if !answered.Load() {
 			idle()
@@ -71,39 +81,67 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	})
 	req = req.Clone(ctx)
 	if req.Body != nil && req.Body != http.NoBody {
-		limited, sent := t.limits.Upload(ctx, req.Body), t.bytes("sent")
-		req.Body = body{req.Body, func(p []byte) (int, error) {
-			timer.Stop() // the network has taken all earlier bytes
-			defer timer.Reset(timeout)
-			n, err := limited.Read(p)
-			sent.Add(float64(n))
-			return n, err
-		}}
-		if req.Header.Get("If-None-Match") != "" || req.Header.Get("If-Match") != "" {
-			// If the condition does not hold, a service may refuse and close the connection at once.
-			// Without this header, the client would still be sending the body, and the connection
-			// would break before it reads the refusal.
-			req.Header.Set("Expect", "100-continue")
-		}
+		t.prepareBody(req, timer, timeout)
 	}
+
 	resp, err := t.base.RoundTrip(req)
 	answered.Store(true)
 	timer.Stop()
 	if err != nil {
 		t.requests(req.Method, "error").Add(1)
-		defer cancel(nil)
-		return nil, cmp.Or(context.Cause(ctx), err)
+		cause := cmp.Or(context.Cause(ctx), err)
+		cancel(nil)
+		return nil, cause
 	}
 	t.requests(req.Method, strconv.Itoa(resp.StatusCode/100)+"xx").Add(1)
+
 	a := &answer{
-		ReadCloser: resp.Body, ctx: ctx, cancel: cancel, idle: idle, timeout: timeout,
-		room: maxAnswer, received: t.bytes("received"),
+		ReadCloser: resp.Body,
+		ctx:        ctx,
+		cancel:     cancel,
+		idle:       idle,
+		timeout:    timeout,
+		room:       maxAnswer,
+		received:   t.bytes("received"),
 	}
-	if req.Method == http.MethodGet && req.URL.RawQuery == "" && resp.StatusCode/100 == 2 { // an object
+	isObject := req.Method == http.MethodGet && req.URL.RawQuery == "" && resp.StatusCode/100 == 2
+	if isObject {
 		a.room = math.MaxInt64
 	}
 	resp.Body = body{a, t.limits.Download(ctx, a).Read}
 	return resp, nil
+}
+
+// timeoutFor returns how long req may make no progress. It is longer if the service joins or copies data before it
+// answers.
+func (t *transport) timeoutFor(req *http.Request) time.Duration {
+	joins := req.Method == http.MethodPost && req.URL.Query().Has("uploadId")
+	copies := req.Header.Get("X-Amz-Copy-Source") != ""
+	if joins || copies {
+		return 10 * t.timeout
+	}
+	return t.timeout
+}
+
+// prepareBody limits and counts the body of req. Each read of the body restarts timer.
+func (t *transport) prepareBody(req *http.Request, timer *time.Timer, timeout time.Duration) {
+	limited := t.limits.Upload(req.Context(), req.Body)
+	sent := t.bytes("sent")
+	req.Body = body{req.Body, func(p []byte) (int, error) {
+		// The network has taken all earlier bytes.
+		timer.Stop()
+		defer timer.Reset(timeout)
+
+		n, err := limited.Read(p)
+		sent.Add(float64(n))
+		return n, err
+	}}
+
+	// If a condition does not hold, a service may refuse and close the connection at once. Without this header, the
+	// client would still be sending the body, and the connection would break before it reads the refusal.
+	if req.Header.Get("If-None-Match") != "" || req.Header.Get("If-Match") != "" {
+		req.Header.Set("Expect", "100-continue")
+	}
 }
 
 // body is a body with another Read method.
@@ -132,12 +170,19 @@ func (a *answer) Read(p []byte) (int, error) {
 	if a.room < 0 {
 		return 0, fmt.Errorf("storage answers with more than %d bytes: %w", maxAnswer, upstream.ErrDamaged)
 	}
-	began, timer := time.Now(), time.AfterFunc(a.timeout-a.waited, a.idle)
+
+	began := time.Now()
+	timer := time.AfterFunc(a.timeout-a.waited, a.idle)
 	n, err := a.ReadCloser.Read(p)
 	timer.Stop()
-	if a.moved, a.waited = a.moved+n, a.waited+time.Since(began); a.moved >= minMoved {
-		a.moved, a.waited = 0, 0
+
+	a.moved += n
+	a.waited += time.Since(began)
+	if a.moved >= minMoved {
+		a.moved = 0
+		a.waited = 0
 	}
+
 	a.room -= int64(n)
 	a.received.Add(float64(n))
 	if err != nil && err != io.EOF {
