@@ -38,8 +38,9 @@ func (b *Backend) commit(ctx context.Context, s *session, temp, name string, o u
 	}
 
 	// Another write may have ended while this one was sending its body.
-	return b.names[crc32.ChecksumIEEE([]byte(name))%nameLocks].hold(ctx, func() error {
-		if err := o.CheckConditions(func() (upstream.Info, error) { return b.describe(ctx, s, name) }); err != nil {
+	nameLock := b.names[crc32.ChecksumIEEE([]byte(name))%nameLocks]
+	return nameLock.hold(ctx, func() error {
+		if err := b.checkConditions(ctx, s, name, o); err != nil {
 			return err
 		}
 		return b.moveIn(ctx, s, temp, layout.Path(name), !o.IfAbsent)
@@ -79,8 +80,8 @@ func (b *Backend) removeEmptyFolders(ctx context.Context, s *session, name strin
 		return
 	}
 
-	// The first folder that is not empty ends the loop. A folder that stays after another error does no harm. Folders at
-	// the top stay, because other machines may be about to use them.
+	// The first folder that is not empty ends the loop. A folder that stays after another error does no harm. Folders
+	// at the top stay, because other machines may be about to use them.
 	_ = b.folders.hold(ctx, func() error {
 		for dir := path.Dir(layout.Path(name)); strings.Contains(dir, "/"); dir = path.Dir(dir) {
 			if err := call(ctx, s, func() error { return s.RemoveDirectory(b.path(dir)) }); err != nil {

@@ -2,7 +2,6 @@ package sftp
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,22 +39,27 @@ var sshOptions = []string{
 func SSH(user, address string, limits *limit.Limits) Connect {
 	return func() (io.ReadWriteCloser, error) {
 		u := url.URL{Host: address}
-		to, port := u.Hostname(), []string{}
-		if !plainWord.MatchString(to) || user != "" && !plainWord.MatchString(user) {
+		destination := u.Hostname()
+		userIsSafe := user == "" || plainWord.MatchString(user)
+		if !plainWord.MatchString(destination) || !userIsSafe {
 			return nil, errors.New("the user or the host contains a character that is not safe for ssh")
 		}
+
 		if user != "" {
-			to = user + "@" + to
+			destination = user + "@" + destination
 		}
+		var port []string
 		if u.Port() != "" {
 			port = []string{"-p", u.Port()}
 		}
-		cmd := exec.Command("ssh", slices.Concat(sshOptions, port, []string{"-s", "--", to, "sftp"})...)
+		cmd := exec.Command("ssh", slices.Concat(sshOptions, port, []string{"-s", "--", destination, "sftp"})...)
+
 		// BatchMode does not reach the second ssh that ProxyJump starts. Its questions go to a program that fails.
 		cmd.Env = append(os.Environ(), "SSH_ASKPASS_REQUIRE=force", "SSH_ASKPASS=false")
-		return start(cmd, limits, "Install the OpenSSH client, such as the package openssh-client.", func(said string) error {
-			return refusedLogin(said, strings.Join(append(port, to), " "))
-		})
+
+		login := strings.Join(append(port, destination), " ")
+		refused := func(said string) error { return refusedLogin(said, login) }
+		return start(cmd, limits, "Install the OpenSSH client, such as the package openssh-client.", refused)
 	}
 }
 
@@ -86,7 +90,9 @@ func Rclone(remote string, limits *limit.Limits) Connect {
 		// Other cache modes confirm a file before it has been uploaded.
 		cmd := exec.Command("rclone", "serve", "sftp", "--stdio", "--vfs-cache-mode=off",
 			"--dir-cache-time="+listingAge.String(), "--", remote)
-		return start(cmd, limits, `Install rclone, and set up the remote with "rclone config".`, func(string) error { return nil })
+
+		neverRefused := func(string) error { return nil }
+		return start(cmd, limits, `Install rclone, and set up the remote with "rclone config".`, neverRefused)
 	}
 }
 
@@ -95,47 +101,73 @@ const stopTime = 2 * time.Second
 
 // program is a running program that speaks SFTP on its input and output.
 type program struct {
-	io.Reader
-	write func([]byte) (int64, error)
-	close func() error
+	io.Reader // its output
+
+	cmd     *exec.Cmd
+	input   io.WriteCloser
+	said    tail                    // its messages
+	refused func(said string) error // see start
+
+	ctx    context.Context // done when the program is closed
+	cancel context.CancelFunc
+	limits *limit.Limits
+	buffer []byte // of Write; the library writes one request at a time
+
+	closeOnce func() error
 }
 
-func (p program) Write(b []byte) (int, error) {
-	n, err := p.write(b)
+func (p *program) Write(b []byte) (int, error) {
+	// The wrapper hides ReadFrom, so that the copy uses the buffer.
+	input := struct{ io.Writer }{p.input}
+	n, err := io.CopyBuffer(input, p.limits.Upload(p.ctx, bytes.NewReader(b)), p.buffer)
 	return int(n), err
 }
 
-func (p program) Close() error { return p.close() }
+// Close stops the program. If the program has failed, Close returns the reason.
+func (p *program) Close() error { return p.closeOnce() }
+
+// stop ends the input of the program, and kills it if it does not exit in time.
+func (p *program) stop() error {
+	p.cancel()
+	kill := time.AfterFunc(stopTime, func() { _ = p.cmd.Process.Kill() })
+	defer kill.Stop()
+
+	_ = p.input.Close()
+	exitErr := p.cmd.Wait()
+	if exitErr == nil || len(p.said) == 0 {
+		return nil
+	}
+
+	if err := p.refused(string(p.said)); err != nil {
+		return err
+	}
+	return fmt.Errorf("%w: %s", upstream.ErrUnavailable, p.said.end())
+}
 
 // start starts cmd. install is the hint if the program is missing. refused finds a lasting failure in its messages;
 // any other failure is [upstream.ErrUnavailable].
-func start(cmd *exec.Cmd, limits *limit.Limits, install string, refused func(said string) error) (io.ReadWriteCloser, error) {
-	var said tail
-	cmd.Stderr, cmd.WaitDelay = &said, stopTime
-	in, errIn := cmd.StdinPipe()
-	out, errOut := cmd.StdoutPipe()
-	if err := errors.Join(errIn, errOut, cmd.Start()); errors.Is(err, exec.ErrNotFound) {
+func start(
+	cmd *exec.Cmd, limits *limit.Limits, install string, refused func(said string) error,
+) (io.ReadWriteCloser, error) {
+	p := &program{cmd: cmd, refused: refused, limits: limits, buffer: make([]byte, 64<<10)}
+	cmd.Stderr = &p.said
+	cmd.WaitDelay = stopTime
+
+	input, inputErr := cmd.StdinPipe()
+	output, outputErr := cmd.StdoutPipe()
+	err := errors.Join(inputErr, outputErr, cmd.Start())
+	if errors.Is(err, exec.ErrNotFound) {
 		return nil, errhint.With(fmt.Errorf("%s is not installed", cmd.Args[0]), install)
-	} else if err != nil {
+	}
+	if err != nil {
 		return nil, fmt.Errorf("starting %s: %w", cmd.Args[0], err)
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	buffer := make([]byte, 64<<10) // the library writes one request at a time
-	return program{
-		Reader: limits.Download(ctx, out),
-		write: func(b []byte) (int64, error) {
-			return io.CopyBuffer(struct{ io.Writer }{in}, limits.Upload(ctx, bytes.NewReader(b)), buffer)
-		},
-		close: sync.OnceValue(func() error {
-			cancel()
-			defer time.AfterFunc(stopTime, func() { _ = cmd.Process.Kill() }).Stop()
-			_ = in.Close() // ends the program
-			if cmd.Wait() == nil || len(said) == 0 {
-				return nil
-			}
-			return cmp.Or(refused(string(said)), fmt.Errorf("%w: %s", upstream.ErrUnavailable, said.end()))
-		}),
-	}, nil
+
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.Reader = limits.Download(p.ctx, output)
+	p.input = input
+	p.closeOnce = sync.OnceValue(p.stop)
+	return p, nil
 }
 
 // tail keeps the last 4 KiB that were written to it.

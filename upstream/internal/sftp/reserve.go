@@ -41,8 +41,10 @@ func (b *Backend) tidy(ctx context.Context, s *session) error {
 func (b *Backend) sweepDaily(ctx context.Context, s *session) {
 	now := time.Now()
 	last := b.swept.Load()
-	if now.Sub(time.Unix(last, 0)).Abs() >= 24*time.Hour && b.swept.CompareAndSwap(last, now.Unix()) {
-		_ = b.sweep(ctx, s) // a write must not fail for this, and the next day tries again
+	isDue := now.Sub(time.Unix(last, 0)).Abs() >= 24*time.Hour
+	if isDue && b.swept.CompareAndSwap(last, now.Unix()) {
+		// A write must not fail for this, and the next day tries again.
+		_ = b.sweep(ctx, s)
 	}
 }
 
@@ -52,6 +54,7 @@ func (b *Backend) sweep(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+
 	for _, part := range parts {
 		if strings.HasSuffix(part.Name(), partSuffix) && time.Since(part.ModTime()) > partAge {
 			if err := s.remove(ctx, b.path(layout.Tmp+"/"+part.Name())); err != nil {

@@ -2,7 +2,6 @@ package sftp
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,13 +41,10 @@ func (b *Backend) connect(ctx context.Context) (*session, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	if s := b.session; s != nil {
-		select {
-		case <-s.done:
-		default:
-			return s, nil
-		}
+	if b.session != nil && !b.session.ended() {
+		return b.session, nil
 	}
+
 	conn, err := b.config.Connect()
 	if err != nil {
 		return nil, err
@@ -61,17 +57,35 @@ func (b *Backend) connect(ctx context.Context) (*session, error) {
 	return s, nil
 }
 
+// ended reports whether the connection is closed or broken.
+func (s *session) ended() bool {
+	select {
+	case <-s.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// newSession begins to speak SFTP on conn. With ordered, it sends the bytes of each file in order.
 func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTime)
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // unblocks the handshake
+
+	// Closing the connection unblocks the handshake.
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	client, err := sftp.NewClientPipe(conn, conn, sftp.UseConcurrentWrites(!ordered))
 	if !stop() {
 		err = errors.Join(ctx.Err(), err)
 	}
 	if err != nil {
-		return nil, cmp.Or(conn.Close(), fmt.Errorf("the server does not speak SFTP: %w: %w", upstream.ErrUnavailable, err))
+		// Close may know why the connection has failed.
+		if reason := conn.Close(); reason != nil {
+			return nil, reason
+		}
+		return nil, fmt.Errorf("the server does not speak SFTP: %w: %w", upstream.ErrUnavailable, err)
 	}
+
 	s := &session{Client: client, done: make(chan struct{})}
 	s.piece.Store(minPiece)
 	s.close = sync.OnceValue(func() error { return errors.Join(conn.Close(), client.Close()) })
@@ -100,24 +114,29 @@ func ask[T any](ctx context.Context, s *session, fn func() (T, error)) (value T,
 	if err := ctx.Err(); err != nil {
 		return value, err
 	}
+
+	// Closing the session ends fn.
+	late := time.AfterFunc(answerTime, func() { _ = s.close() })
+	defer late.Stop()
+
 	type answer struct {
 		value T
 		err   error
 	}
-	late := time.AfterFunc(answerTime, func() { _ = s.close() }) // ends fn
-	defer late.Stop()
 	answers := make(chan answer, 1)
 	go func() {
 		value, err := fn()
 		answers <- answer{value, err}
 	}()
+
 	select {
 	case <-ctx.Done():
 		return value, ctx.Err()
 	case a := <-answers:
 		if a.err != nil && !isAnswer(a.err) {
-			_ = s.close() // a new connection remedies any failure
-			<-s.done      // the next call must not use this one
+			// A new connection remedies any failure. The next call must not use this one.
+			_ = s.close()
+			<-s.done
 			a.err = fmt.Errorf("%w: %w: %w", upstream.ErrUnavailable, errConnection, a.err)
 		}
 		return a.value, a.err
@@ -177,12 +196,16 @@ func (s *session) create(ctx context.Context, path string) (*file, error) {
 	return &file{ctx: ctx, session: s, remote: f, buffer: make([]byte, 0, maxPiece)}, err
 }
 
+// Write collects p in the buffer, and sends each piece that is complete.
 func (f *file) Write(p []byte) (n int, err error) {
 	for n < len(p) {
-		full := int(f.session.piece.Load())
-		room := min(len(p)-n, max(full-len(f.buffer), 0))
-		f.buffer = append(f.buffer, p[n:n+room]...)
-		if n += room; len(f.buffer) >= full {
+		pieceSize := int(f.session.piece.Load())
+		room := max(pieceSize-len(f.buffer), 0)
+		taken := min(len(p)-n, room)
+		f.buffer = append(f.buffer, p[n:n+taken]...)
+		n += taken
+
+		if len(f.buffer) >= pieceSize {
 			if err := f.flush(); err != nil {
 				return n, err
 			}
@@ -191,22 +214,34 @@ func (f *file) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
+// flush sends the buffer.
 func (f *file) flush() error {
+	// The file gives up its buffer. If ctx is done, the write continues in the background and still reads it.
 	data := f.buffer
-	f.buffer = nil // if ctx is done, the write below continues in the background and still reads data
+	f.buffer = nil
+
 	began := time.Now()
 	err := call(f.ctx, f.session, func() error {
 		_, err := f.remote.Write(data)
 		return err
 	})
-	if err == nil {
-		f.size += int64(len(data))
-		f.buffer = data[:0]
+	if err != nil {
+		return err
 	}
-	if took := time.Since(began); err == nil && len(data) >= minPiece {
-		f.session.piece.Store(min(max(int64(len(data))*int64(pieceTime)/int64(took+1), minPiece), maxPiece))
+
+	f.size += int64(len(data))
+	f.buffer = data[:0]
+	f.session.adaptPiece(int64(len(data)), time.Since(began))
+	return nil
+}
+
+// adaptPiece sets the size of the next pieces, after a write of size bytes. A short write says nothing about the speed.
+func (s *session) adaptPiece(size int64, took time.Duration) {
+	if size < minPiece {
+		return
 	}
-	return err
+	sentInPieceTime := size * int64(pieceTime) / int64(took+1)
+	s.piece.Store(min(max(sentInPieceTime, minPiece), maxPiece))
 }
 
 // finish makes the file durable and verifies its length.
@@ -214,6 +249,7 @@ func (f *file) finish() error {
 	if err := f.flush(); err != nil {
 		return err
 	}
+
 	return call(f.ctx, f.session, func() error {
 		if _, ok := f.session.HasExtension("fsync@openssh.com"); ok {
 			if err := f.remote.Sync(); err != nil {
@@ -223,11 +259,15 @@ func (f *file) finish() error {
 		if err := f.remote.Close(); err != nil {
 			return err
 		}
+
 		stat, err := f.session.Stat(f.remote.Name())
-		if err == nil && stat.Size() != f.size {
+		if err != nil {
+			return err
+		}
+		if stat.Size() != f.size {
 			return fmt.Errorf("server stored %d of %d bytes: %w", stat.Size(), f.size, upstream.ErrDamaged)
 		}
-		return err
+		return nil
 	})
 }
 
@@ -259,6 +299,7 @@ func (s *session) open(ctx context.Context, path string) (*reader, error) {
 		if err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
+
 		r := &reader{ctx: ctx, session: s, remote: f, length: stat.Size(), modTime: stat.ModTime()}
 		if r.length <= 0 || r.length > minPiece {
 			return r, nil

@@ -80,7 +80,9 @@ func (b *Backend) Open(ctx context.Context) error {
 // Create creates the folder and the files of an empty backend, unless they exist.
 func (b *Backend) Create(ctx context.Context) error {
 	return b.do(ctx, "creating", "", func(s *session) error {
-		if err := b.checkMounted(ctx, s); !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, errConnection) {
+		err := b.checkMounted(ctx, s)
+		markerIsMissing := errors.Is(err, upstream.ErrUnavailable) && !errors.Is(err, errConnection)
+		if !markerIsMissing {
 			return err
 		}
 		return b.writeMarker(ctx, s)
@@ -92,6 +94,7 @@ func (b *Backend) writeMarker(ctx context.Context, s *session) error {
 	if err := b.createFolders(ctx, s, append([]string{layout.Tmp}, b.config.Folders...)); err != nil {
 		return err
 	}
+
 	fill := func(f *file) error {
 		_, err := f.Write([]byte(layout.Version))
 		return err
@@ -118,62 +121,80 @@ const keepFile = "folder"
 
 // createFolders creates folders, with a keepFile in each.
 func (b *Backend) createFolders(ctx context.Context, s *session, names []string) error {
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(listers)
-	parents := make(map[string]bool)
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(listers)
+
+	createdParents := make(map[string]bool)
 	for _, dir := range names {
-		if parent := b.path(path.Dir(dir)); !parents[parent] { // concurrent calls would create it twice
-			parents[parent] = true
+		// The parent is created first, because concurrent calls would create it twice.
+		parent := b.path(path.Dir(dir))
+		if !createdParents[parent] {
+			createdParents[parent] = true
 			if err := s.mkdir(ctx, parent); err != nil {
-				return errors.Join(err, g.Wait())
+				return errors.Join(err, group.Wait())
 			}
 		}
-		g.Go(func() error {
-			return call(ctx, s, func() error {
-				if err := s.MkdirAll(b.path(dir)); err != nil {
-					return err
-				}
-				f, err := s.Create(b.path(dir + "/" + keepFile))
-				if err != nil {
-					return err
-				}
-				_, err = f.Write([]byte("coffer\n"))
-				return errors.Join(err, f.Close())
-			})
-		})
+
+		group.Go(func() error { return b.createFolder(ctx, s, dir) })
 	}
-	return g.Wait()
+	return group.Wait()
+}
+
+// createFolder creates one folder with a keepFile.
+func (b *Backend) createFolder(ctx context.Context, s *session, dir string) error {
+	return call(ctx, s, func() error {
+		if err := s.MkdirAll(b.path(dir)); err != nil {
+			return err
+		}
+
+		f, err := s.Create(b.path(dir + "/" + keepFile))
+		if err != nil {
+			return err
+		}
+		_, err = f.Write([]byte("coffer\n"))
+		return errors.Join(err, f.Close())
+	})
 }
 
 // path returns the path of a file of the layout on the server.
 func (b *Backend) path(name string) string { return path.Join(cmp.Or(b.config.Path, "."), name) }
 
-// checkMounted returns ErrUnavailable if the marker is missing. The folder may then be the mount point of a disk that is not
-// mounted. If the folder is a copy without hidden files, mounted creates the marker again.
+// checkMounted returns ErrUnavailable if the marker is missing. The folder may then be the mount point of a disk that
+// is not mounted. If the folder is a copy without hidden files, checkMounted creates the marker again.
 func (b *Backend) checkMounted(ctx context.Context, s *session) error {
 	err := s.stat(ctx, b.path(layout.Marker))
-	if errors.Is(err, fs.ErrNotExist) {
-		if err = s.stat(ctx, b.path(layout.Profile)); err == nil && !b.config.ReadOnly {
-			_ = b.writeMarker(ctx, s) // if this fails, the copy can still be read
-		}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
+
+	err = s.stat(ctx, b.path(layout.Profile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("folder %s is not mounted, or was never set up: %w", b.config.Path, upstream.ErrUnavailable)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+
+	// The folder is a copy. It can be read even if the marker cannot be written.
+	if !b.config.ReadOnly {
+		_ = b.writeMarker(ctx, s)
+	}
+	return nil
 }
 
 // do calls fn with a connection, and describes its error. If the backend was unavailable, it repeats the call.
 func (b *Backend) do(ctx context.Context, verb, name string, fn func(*session) error) error {
-	return b.describeError(verb, name, b.config.Retry.Do(ctx, upstream.RetryAlways, func() error {
+	err := b.config.Retry.Do(ctx, upstream.RetryAlways, func() error {
 		s, err := b.connect(ctx)
 		if err != nil {
 			return err
 		}
 		return fn(s)
-	}))
+	})
+	return b.describeError(verb, name, err)
 }
 
+// describeError adds the action, the object and the address to err. name may be empty.
 func (b *Backend) describeError(verb, name string, err error) error {
 	switch {
 	case err == nil:
@@ -184,45 +205,73 @@ func (b *Backend) describeError(verb, name string, err error) error {
 	return fmt.Errorf("%s %q at %s: %w", verb, name, b.config.Address, err)
 }
 
-func (b *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (b *Backend) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
 	if err := upstream.CheckMeta(o.Meta); err != nil {
 		return upstream.Info{}, b.describeError("storing", name, err)
 	}
-	rewind := upstream.Rewinder(body)
-	info, err := b.config.Retry.Put(ctx, b, name, body, func() (info upstream.Info, err error) {
+	if err := upstream.CheckName(name); err != nil {
+		return upstream.Info{}, b.describeError("storing", name, err)
+	}
+
+	info, err := b.config.Retry.Put(ctx, b, name, body, func() (upstream.Info, error) {
 		s, err := b.connect(ctx)
-		if err = cmp.Or(upstream.CheckName(name), err); err != nil {
-			return info, err
-		}
-		err = o.CheckConditions(func() (upstream.Info, error) { return b.describe(ctx, s, name) })
 		if err != nil {
-			return info, err
+			return upstream.Info{}, err
+		}
+		if err := b.checkConditions(ctx, s, name, o); err != nil {
+			return upstream.Info{}, err
 		}
 		if !strings.HasPrefix(name, repositories) {
 			b.sweepDaily(ctx, s)
 		}
 
-		info, err = b.put(ctx, s, name, body, size, o)
-		if o.Reserve && rewind != nil && errors.Is(err, upstream.ErrFull) &&
-			s.remove(ctx, b.path(layout.Reserve)) == nil && rewind() == nil {
-			info, err = b.put(ctx, s, name, body, size, o)
+		if o.Reserve {
+			return b.putReserved(ctx, s, name, body, size, o)
 		}
-		if o.Reserve && err == nil {
-			_ = b.tidy(ctx, s) // if the disk is full, a later call creates the reserve
-		}
-		return info, err
+		return b.put(ctx, s, name, body, size, o)
 	})
 	return info, b.describeError("storing", name, err)
 }
 
+// checkConditions returns an error if the conditions of o do not hold.
+func (b *Backend) checkConditions(ctx context.Context, s *session, name string, o upstream.PutOptions) error {
+	return o.CheckConditions(func() (upstream.Info, error) { return b.describe(ctx, s, name) })
+}
+
+// putReserved is like put. If the disk is full, it removes the reserve and tries again.
+func (b *Backend) putReserved(
+	ctx context.Context, s *session, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
+	rewind := upstream.Rewinder(body)
+	info, err := b.put(ctx, s, name, body, size, o)
+	if errors.Is(err, upstream.ErrFull) && rewind != nil {
+		freed := s.remove(ctx, b.path(layout.Reserve)) == nil
+		if freed && rewind() == nil {
+			info, err = b.put(ctx, s, name, body, size, o)
+		}
+	}
+	if err != nil {
+		return upstream.Info{}, err
+	}
+
+	// If the disk is still full, a later call creates the reserve.
+	_ = b.tidy(ctx, s)
+	return info, nil
+}
+
+// put writes an object once.
 func (b *Backend) put(
 	ctx context.Context, s *session, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
 	info := upstream.Info{Name: name, Meta: o.Meta}
 	fill := func(f *file) (err error) {
-		if info.Size, err = upstream.CopyBody(ctx, f, body, size); err != nil {
+		info.Size, err = upstream.CopyBody(ctx, f, body, size)
+		if err != nil {
 			return err
 		}
+
 		var tail []byte
 		tail, info.ETag = layout.NewTail(info.Size, o.Meta)
 		_, err = f.Write(tail)
@@ -242,40 +291,55 @@ func (b *Backend) write(
 	ctx context.Context, s *session, dst string, fill func(*file) error, commit func(temp string) error,
 ) error {
 	temp := b.path(layout.Tmp + "/" + rand.Text() + partSuffix)
-	f, err := s.create(ctx, temp)
-	if errors.Is(err, fs.ErrNotExist) && dst != layout.Marker { // the disk or the empty folder is gone
-		if err = b.makeDir(ctx, s, layout.Tmp); err == nil {
-			f, err = s.create(ctx, temp)
-		}
-	}
+	f, err := b.createTemp(ctx, s, temp, dst)
 	if err != nil {
 		return b.explain(ctx, s, err)
 	}
-	if err = fill(f); err == nil {
-		err = f.finish()
-	}
-	if err == nil {
-		err = commit(temp)
-	}
-	if err != nil {
-		err = b.explain(ctx, s, err) // explain measures the free space, and abandon frees some
+
+	// explain comes first, because it measures the free space, and abandon frees some.
+	fail := func(err error) error {
+		err = b.explain(ctx, s, err)
 		f.abandon()
+		return err
 	}
-	return err
+
+	if err := fill(f); err != nil {
+		return fail(err)
+	}
+	if err := f.finish(); err != nil {
+		return fail(err)
+	}
+	if err := commit(temp); err != nil {
+		return fail(err)
+	}
+	return nil
+}
+
+// createTemp creates the temporary file temp, which will become dst.
+func (b *Backend) createTemp(ctx context.Context, s *session, temp, dst string) (*file, error) {
+	f, err := s.create(ctx, temp)
+	if !errors.Is(err, fs.ErrNotExist) || dst == layout.Marker {
+		return f, err
+	}
+
+	// The disk or the empty folder is gone.
+	if err := b.makeDir(ctx, s, layout.Tmp); err != nil {
+		return nil, err
+	}
+	return s.create(ctx, temp)
 }
 
 // rename moves a complete file to its final name.
 func (b *Backend) rename(ctx context.Context, s *session, temp, dst string, replace bool) error {
-	_, posix := s.HasExtension("posix-rename@openssh.com")
-	err := call(ctx, s, func() error {
-		if replace && posix {
-			return s.PosixRename(temp, dst)
-		}
-		return s.Rename(temp, dst)
-	})
-	if err == nil || replace && posix || ctx.Err() != nil {
+	if _, posix := s.HasExtension("posix-rename@openssh.com"); replace && posix {
+		return call(ctx, s, func() error { return s.PosixRename(temp, dst) })
+	}
+
+	err := call(ctx, s, func() error { return s.Rename(temp, dst) })
+	if err == nil || ctx.Err() != nil {
 		return err
 	}
+
 	// Plain SFTP does not rename over an existing file, and has no error code for it.
 	if s.stat(ctx, dst) != nil {
 		return err
@@ -304,13 +368,17 @@ func (b *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCl
 		if err != nil {
 			return nil, info, err
 		}
+
 		off, n = upstream.CutRange(off, n, info.Size)
-		return struct {
-			io.Reader
-			io.Closer
-		}{bufio.NewReaderSize(io.NewSectionReader(f, off, n), int(min(n, maxPiece))), f}, info, nil
+		buffered := bufio.NewReaderSize(io.NewSectionReader(f, off, n), int(min(n, maxPiece)))
+		return readCloser{buffered, f}, info, nil
 	})
 	return r, info, b.describeError("reading", name, err)
+}
+
+type readCloser struct {
+	io.Reader
+	io.Closer
 }
 
 func (b *Backend) Head(ctx context.Context, name string) (info upstream.Info, err error) {
@@ -321,6 +389,7 @@ func (b *Backend) Head(ctx context.Context, name string) (info upstream.Info, er
 	return info, err
 }
 
+// describe is one attempt of Head.
 func (b *Backend) describe(ctx context.Context, s *session, name string) (upstream.Info, error) {
 	f, info, err := b.open(ctx, s, name)
 	if err != nil {
@@ -366,11 +435,13 @@ func (b *Backend) openOnce(ctx context.Context, s *session, name string) (*reade
 	if err != nil {
 		return nil, upstream.Info{}, err
 	}
+
 	info, err := layout.ReadTail(f, f.length)
 	if err != nil {
 		return nil, upstream.Info{}, errors.Join(err, f.Close())
 	}
-	info.Name, info.ModTime = name, f.modTime
+	info.Name = name
+	info.ModTime = f.modTime
 	return f, info, nil
 }
 
@@ -382,30 +453,38 @@ func (b *Backend) Locker() upstream.Locker { return nil }
 const listers = 8
 
 func (b *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
-	var called error // by fn
+	var fnErr error
 	err := b.do(ctx, "listing", prefix, func(s *session) error {
 		read := func(dir string) ([]fs.DirEntry, error) { return b.readDir(ctx, s, dir) }
 		return layout.List(ctx, prefix, after, listers, read, func(i upstream.Info) error {
-			after = i.Name // a retry continues here
-			if called = fn(i); called != nil {
-				return fs.SkipAll // an error of fn must not cause a retry
+			// A retry continues after this name.
+			after = i.Name
+
+			// An error of fn must not cause a retry.
+			fnErr = fn(i)
+			if fnErr != nil {
+				return fs.SkipAll
 			}
 			return nil
 		})
 	})
-	return cmp.Or(called, err)
+	return cmp.Or(fnErr, err)
 }
 
+// readDir lists a folder for [layout.List].
 func (b *Backend) readDir(ctx context.Context, s *session, dir string) ([]fs.DirEntry, error) {
 	files, err := s.readDir(ctx, b.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, b.checkMounted(ctx, s)
 	}
+
 	entries := make([]fs.DirEntry, 0, len(files))
 	for _, f := range files {
 		entries = append(entries, fs.FileInfoToDirEntry(f))
 	}
-	if err == nil && len(entries) == 0 { // this may be the mount point of a disk that is not mounted
+
+	// An empty folder may be the mount point of a disk that is not mounted.
+	if err == nil && len(entries) == 0 {
 		err = b.checkMounted(ctx, s)
 	}
 	return entries, err
@@ -420,6 +499,7 @@ func (b *Backend) Delete(ctx context.Context, name string) error {
 		if err := upstream.CheckName(name); err != nil {
 			return err
 		}
+
 		for range maxCopies {
 			err := b.confirmFailure(ctx, func() error { return s.remove(ctx, b.path(layout.Path(name))) })
 			if errors.Is(err, fs.ErrNotExist) {
@@ -440,6 +520,7 @@ func (b *Backend) explain(ctx context.Context, s *session, err error) error {
 	if !errors.As(err, &status) || status.FxCode() != sftp.ErrSSHFxFailure {
 		return err
 	}
+
 	if strings.Contains(strings.ToLower(err.Error()), "no space") || b.free(ctx, s) < leastFree {
 		return fmt.Errorf("%w: %w", upstream.ErrFull, err)
 	}
@@ -459,6 +540,7 @@ func (b *Backend) free(ctx context.Context, s *session) int64 {
 	if _, ok := s.HasExtension("statvfs@openssh.com"); !ok {
 		return math.MaxInt64
 	}
+
 	disk, err := ask(ctx, s, func() (*sftp.StatVFS, error) { return s.StatVFS(b.path(layout.Own)) })
 	if err != nil || disk.Blocks == 0 {
 		return math.MaxInt64
