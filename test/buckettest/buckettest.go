@@ -32,12 +32,18 @@ type Subject struct {
 // Run tests the contract of [upstream.Backend].
 func Run(t *testing.T, s Subject) {
 	run(t, s, map[string]func(*testing.T, upstream.Backend){
-		"PutGet": testPutGet, "Ranges": testRanges, "Absent": testAbsent, "UnknownSize": testUnknownSize,
-		"WrongSize": testWrongSize, "Rewind": testRewind,
-		"BadNames": testBadNames, "Cancelled": testCancelled, "Free": testFree,
-		"List":     func(t *testing.T, b upstream.Backend) { testList(t, b, s.Flat) },
-		"ListMany": func(t *testing.T, b upstream.Backend) { testListMany(t, b, s.Page+50) },
-		"Names":    func(t *testing.T, b upstream.Backend) { testNames(t, b, s.Names) },
+		"PutGet":      testPutGet,
+		"Ranges":      testRanges,
+		"Absent":      testAbsent,
+		"UnknownSize": testUnknownSize,
+		"WrongSize":   testWrongSize,
+		"Rewind":      testRewind,
+		"BadNames":    testBadNames,
+		"Cancelled":   testCancelled,
+		"Free":        testFree,
+		"List":        func(t *testing.T, b upstream.Backend) { testList(t, b, s.Flat) },
+		"ListMany":    func(t *testing.T, b upstream.Backend) { testListMany(t, b, s.Page+50) },
+		"Names":       func(t *testing.T, b upstream.Backend) { testNames(t, b, s.Names) },
 	})
 }
 
@@ -45,8 +51,13 @@ func Run(t *testing.T, s Subject) {
 func RunObjectBackend(t *testing.T, s Subject) {
 	Run(t, s)
 	run(t, s, map[string]func(*testing.T, upstream.ObjectBackend){
-		"Conditions": testConditions, "Race": testRace, "Replace": testReplace, "Meta": testMeta, "Copy": testCopy,
-		"Multipart": testMultipart, "Abort": testAbort,
+		"Conditions": testConditions,
+		"Race":       testRace,
+		"Replace":    testReplace,
+		"Meta":       testMeta,
+		"Copy":       testCopy,
+		"Multipart":  testMultipart,
+		"Abort":      testAbort,
 	})
 }
 
@@ -63,10 +74,12 @@ func testPutGet(t *testing.T, b upstream.Backend) {
 		if info.Name != "dir/object" || info.Size != int64(size) || info.ETag == "" || info.ModTime.IsZero() {
 			t.Errorf("Put: %+v", info)
 		}
+
 		got, read := Get(t, b, "dir/object", 0, -1)
 		if !bytes.Equal(got, want) {
 			t.Errorf("stored %d bytes, but read %d other bytes", size, len(got))
 		}
+
 		head, err := b.Head(t.Context(), "dir/object")
 		must(t, err)
 		for _, i := range []upstream.Info{read, head} {
@@ -75,6 +88,7 @@ func testPutGet(t *testing.T, b upstream.Backend) {
 			}
 		}
 	}
+
 	must(t, b.Delete(t.Context(), "dir/object"))
 	wantAbsent(t, b, "dir/object", "after Delete")
 }
@@ -118,7 +132,7 @@ func testAbsent(t *testing.T, b upstream.Backend) {
 		}
 	}
 	if names := List(t, b, "", ""); len(names) != 0 {
-		t.Errorf("an empty bucket lists %q", names)
+		t.Errorf("an empty backend lists %q", names)
 	}
 }
 
@@ -131,7 +145,8 @@ func testUnknownSize(t *testing.T, b upstream.Backend) {
 		}
 		got, info := Get(t, b, "stream", 0, -1)
 		if !bytes.Equal(got, want) || info.Size != int64(size) {
-			t.Errorf("stored %d bytes, but read %d bytes with other content or length; the reported size is %d", size, len(got), info.Size)
+			t.Errorf("stored %d bytes, but read %d bytes with other content or length; the reported size is %d",
+				size, len(got), info.Size)
 		}
 	}
 }
@@ -162,7 +177,8 @@ func testWrongSize(t *testing.T, b upstream.Backend) {
 		{"cut late, unknown size", failing(Bytes(20<<20), io.ErrUnexpectedEOF), -1, io.ErrUnexpectedEOF},
 	} {
 		_, err := b.Put(t.Context(), "wrong", tt.body, tt.size, upstream.PutOptions{})
-		if err == nil || tt.want != nil && !errors.Is(err, tt.want) || errors.Is(err, upstream.ErrUnavailable) {
+		matches := tt.want == nil || errors.Is(err, tt.want)
+		if err == nil || !matches || errors.Is(err, upstream.ErrUnavailable) {
 			t.Errorf("%s: got %v, want %v", tt.name, err, tt.want)
 		}
 		wantAbsent(t, b, "wrong", tt.name)
@@ -196,7 +212,8 @@ func testConditions(t *testing.T, b upstream.ObjectBackend) {
 		},
 		"parts": func(name, text string, o upstream.PutOptions) error {
 			id := Start(t, b, name)
-			_, err := b.CompleteMultipart(t.Context(), name, id, []upstream.Part{Part(t, b, name, id, 1, []byte(text))}, o)
+			parts := []upstream.Part{Part(t, b, name, id, 1, []byte(text))}
+			_, err := b.CompleteMultipart(t.Context(), name, id, parts, o)
 			return err
 		},
 	} {
@@ -207,6 +224,7 @@ func testConditions(t *testing.T, b upstream.ObjectBackend) {
 		must(t, write(kind, "second", first))
 		wantError(t, kind+" with an old ETag", write(kind, "wrong", first), upstream.ErrExists)
 		wantText(t, b, kind, "second")
+
 		must(t, b.Delete(t.Context(), kind))
 		must(t, write(kind, "third", absent))
 		wantText(t, b, kind, "third")
@@ -218,19 +236,25 @@ func testRace(t *testing.T, b upstream.ObjectBackend) {
 	for round := range 5 {
 		name := fmt.Sprintf("race/%d", round)
 		base := Put(t, b, name+"/base", []byte("base"), upstream.PutOptions{})
+
+		// Half of the writers create an object, and the others replace one.
+		names := [2]string{name, base.Name}
+		conditions := [2]upstream.PutOptions{{IfAbsent: true}, {IfMatch: base.ETag}}
 		var winners [2]atomic.Int32
 		var wg sync.WaitGroup
 		for i := range 16 {
 			wg.Go(func() {
-				o := []upstream.PutOptions{{IfAbsent: true}, {IfMatch: base.ETag}}[i%2]
-				if err := putText(t, b, []string{name, base.Name}[i%2], fmt.Sprint("writer ", i), o); err == nil {
-					winners[i%2].Add(1)
-				} else {
+				kind := i % 2
+				err := putText(t, b, names[kind], fmt.Sprint("writer ", i), conditions[kind])
+				if err != nil {
 					wantError(t, "the slower writer", err, upstream.ErrExists)
+					return
 				}
+				winners[kind].Add(1)
 			})
 		}
 		wg.Wait()
+
 		if created, replaced := winners[0].Load(), winners[1].Load(); created != 1 || replaced != 1 {
 			t.Errorf("%d writers created the object and %d replaced it, want 1 and 1", created, replaced)
 		}
@@ -243,10 +267,12 @@ func testReplace(t *testing.T, b upstream.ObjectBackend) {
 	Put(t, b, "object", old, upstream.PutOptions{})
 	r, info, err := b.Get(t.Context(), "object", 0, -1)
 	must(t, err)
+
 	head := make([]byte, 1000)
 	if _, err := io.ReadFull(r, head); err != nil {
 		t.Fatal(err)
 	}
+
 	Put(t, b, "object", bytes.Repeat([]byte("n"), 1000), upstream.PutOptions{})
 	rest, err := io.ReadAll(r)
 	if err != nil || !bytes.Equal(append(head, rest...), old) || info.Size != 256<<10 {
@@ -256,21 +282,29 @@ func testReplace(t *testing.T, b upstream.ObjectBackend) {
 }
 
 func testMeta(t *testing.T, b upstream.ObjectBackend) {
-	want := map[string]string{"a": "1", "expires": "never = soon; \"x\"", "content-type": "none", "coffer-envelope": strings.Repeat("A+/=", 300)}
+	want := map[string]string{
+		"a":               "1",
+		"expires":         "never = soon; \"x\"",
+		"content-type":    "none",
+		"coffer-envelope": strings.Repeat("A+/=", 300),
+	}
 	Put(t, b, "object", []byte("x"), upstream.PutOptions{Meta: want})
 	_, info := Get(t, b, "object", 0, 1)
 	head, err := b.Head(t.Context(), "object")
 	if err != nil || !maps.Equal(head.Meta, want) || !maps.Equal(info.Meta, want) {
 		t.Errorf("got %v and %v, %v", head.Meta, info.Meta, err)
 	}
+
 	if info := Put(t, b, "object", []byte("x"), upstream.PutOptions{}); len(info.Meta) != 0 {
 		t.Errorf("after a write without metadata: %v", info.Meta)
 	}
 	if head, err := b.Head(t.Context(), "object"); err != nil || len(head.Meta) != 0 {
 		t.Errorf("a write without metadata keeps the old metadata: %v, %v", head.Meta, err)
 	}
+
 	for _, bad := range []map[string]string{
-		{"": "x"}, {"Upper": "x"}, {"a b": "x"}, {"k": "line\nbreak"}, {"k": "é"}, {"k": " x"}, {"k": "x "}, {"k": strings.Repeat("x", 2000)},
+		{"": "x"}, {"Upper": "x"}, {"a b": "x"}, {"k": "line\nbreak"}, {"k": "é"}, {"k": " x"}, {"k": "x "},
+		{"k": strings.Repeat("x", 2000)},
 	} {
 		if _, err := b.Put(t.Context(), "bad", strings.NewReader(""), 0, upstream.PutOptions{Meta: bad}); err == nil {
 			t.Errorf("metadata %.40v is accepted", bad)
@@ -279,13 +313,17 @@ func testMeta(t *testing.T, b upstream.ObjectBackend) {
 }
 
 func testList(t *testing.T, b upstream.Backend, flat bool) {
-	names := []string{"a-b", "a.b", "a/b-c", "a/b/c", "a/b/d", "a0", "ab", "b/x", "b/y", "b/z", "c & <d>", "c d", "c+d", "d~/e", "é/ü", "z"}
+	names := []string{
+		"a-b", "a.b", "a/b-c", "a/b/c", "a/b/d", "a0", "ab", "b/x", "b/y", "b/z",
+		"c & <d>", "c d", "c+d", "d~/e", "é/ü", "z",
+	}
 	if !flat {
 		names = append(names, "a", "a/b", "d~", "é")
 	}
 	for _, n := range names {
 		Put(t, b, n, []byte(n), upstream.PutOptions{})
 	}
+
 	prefixes := []string{"", "a", "a/", "a/b", "a/b/", "a/b/c", "a/b/c/", "b/", "b/y", "c", "d~", "é", "zz", "no/such/"}
 	afters := []string{"", "a", "a/", "a/b", "a/b/c", "a/c", "b", "b/x", "b/zz", "d~", "é", "zzz"}
 	for _, prefix := range prefixes {
@@ -302,14 +340,18 @@ func testList(t *testing.T, b upstream.Backend, flat bool) {
 			}
 		}
 	}
+
 	stop := errors.New("stop")
 	count := 0
 	err := b.List(t.Context(), "", "", func(i upstream.Info) error {
 		head, err := b.Head(t.Context(), i.Name)
-		if err != nil || head.Size != i.Size || i.ETag != "" && head.ETag != i.ETag || i.ModTime.IsZero() || i.Meta != nil {
+		sameETag := i.ETag == "" || head.ETag == i.ETag
+		if err != nil || head.Size != i.Size || !sameETag || i.ModTime.IsZero() || i.Meta != nil {
 			t.Errorf("List returns %+v, but Head returns %+v, %v", i, head, err)
 		}
-		if count++; count == 3 {
+
+		count++
+		if count == 3 {
 			return stop
 		}
 		return nil
@@ -325,12 +367,14 @@ func testListMany(t *testing.T, b upstream.Backend, n int) {
 	for i := range n {
 		want = append(want, fmt.Sprintf("many/%02d/%04d", i%7, i))
 	}
+
 	var g errgroup.Group
 	g.SetLimit(8)
 	for _, name := range want {
 		g.Go(func() error { return putText(t, b, name, "x", upstream.PutOptions{}) })
 	}
 	must(t, g.Wait())
+
 	slices.Sort(want)
 	if got := List(t, b, "many/", ""); !slices.Equal(got, want) {
 		t.Errorf("%d names, want %d in order", len(got), n)
@@ -338,6 +382,7 @@ func testListMany(t *testing.T, b upstream.Backend, n int) {
 	if got := List(t, b, "many/", want[n-20]); !slices.Equal(got, want[n-19:]) {
 		t.Errorf("the last 19 names are %q", got)
 	}
+
 	if err := upstream.DeleteAll(t.Context(), b, append([]string{"", "many/absent"}, want...)); err == nil {
 		t.Error("DeleteAll accepts an empty name")
 	}
@@ -349,6 +394,7 @@ func testListMany(t *testing.T, b upstream.Backend, n int) {
 func testCopy(t *testing.T, b upstream.ObjectBackend) {
 	data := Bytes(100_000)
 	first := Put(t, b, "src", data, upstream.PutOptions{Meta: map[string]string{"old": "1", "both": "1"}})
+
 	meta := map[string]string{"new": "2", "both": "2"}
 	for _, dst := range []string{"dir/dst", "src"} {
 		info, err := b.Copy(t.Context(), dst, "src", upstream.PutOptions{Meta: meta, Source: first.Meta})
@@ -360,7 +406,9 @@ func testCopy(t *testing.T, b upstream.ObjectBackend) {
 			t.Errorf("%s: %d bytes, %+v", dst, len(got), read)
 		}
 	}
-	if _, err := b.Copy(t.Context(), "src", "src", upstream.PutOptions{Source: first.Meta}); !errors.Is(err, upstream.ErrNotExist) {
+
+	_, err := b.Copy(t.Context(), "src", "src", upstream.PutOptions{Source: first.Meta})
+	if !errors.Is(err, upstream.ErrNotExist) {
 		t.Errorf("copying an object that was replaced: %v", err)
 	}
 }
@@ -374,23 +422,34 @@ func testMultipart(t *testing.T, b upstream.ObjectBackend) {
 	parts[0] = Part(t, b, "dir/big", id, 2, bodies[2])
 	Part(t, b, "dir/big", id, 7, Bytes(5<<20)) // the list of parts below does not contain this part
 	wantAbsent(t, b, "dir/big", "an incomplete upload")
+
 	var uploads []upstream.Upload
-	err = b.ListMultipart(t.Context(), "dir/big", func(u upstream.Upload) error { uploads = append(uploads, u); return nil })
+	err = b.ListMultipart(t.Context(), "dir/big", func(u upstream.Upload) error {
+		uploads = append(uploads, u)
+		return nil
+	})
 	if err != nil || len(uploads) == 0 || uploads[0].Name != "dir/big" || uploads[0].Started.IsZero() {
 		t.Errorf("ListMultipart: %+v, %v", uploads, err)
 	}
+
 	for _, bad := range [][]upstream.Part{
-		nil, {parts[1], parts[0]}, {parts[0], parts[0]}, {parts[0], {Number: 6, ETag: parts[1].ETag}}, {{Number: 2, ETag: parts[1].ETag}},
+		nil,
+		{parts[1], parts[0]},
+		{parts[0], parts[0]},
+		{parts[0], {Number: 6, ETag: parts[1].ETag}},
+		{{Number: 2, ETag: parts[1].ETag}},
 	} {
 		if _, err := b.CompleteMultipart(t.Context(), "dir/big", id, bad, upstream.PutOptions{}); err == nil {
 			t.Errorf("completed from %+v", bad)
 		}
 	}
+
 	info, err := b.CompleteMultipart(t.Context(), "dir/big", id, parts, upstream.PutOptions{})
 	want := slices.Concat(bodies[2], bodies[5], bodies[9])
 	if err != nil || info.Size != int64(len(want)) || info.Name != "dir/big" {
 		t.Fatalf("%+v, %v", info, err)
 	}
+
 	got, read := Get(t, b, "dir/big", 0, -1)
 	if !bytes.Equal(got, want) || read.Meta["k"] != "v" || read.ETag != info.ETag {
 		t.Errorf("%d bytes, want %d; %+v", len(got), len(want), read)
@@ -401,6 +460,7 @@ func testMultipart(t *testing.T, b upstream.ObjectBackend) {
 	if names := List(t, b, "", ""); !slices.Equal(names, []string{"dir/big"}) {
 		t.Errorf("listed: %q", names)
 	}
+
 	_, err = b.PutPart(t.Context(), "dir/big", id, 1, strings.NewReader("x"), 1)
 	wantError(t, "a part of a completed upload", err, upstream.ErrNotExist)
 }
@@ -410,6 +470,7 @@ func testAbort(t *testing.T, b upstream.ObjectBackend) {
 	if _, err := b.StartMultipart(t.Context(), "", upstream.PutOptions{}); err == nil {
 		t.Error("an empty name is accepted")
 	}
+
 	putPart := func(id string, number int) error {
 		_, err := b.PutPart(t.Context(), "object", id, number, strings.NewReader("x"), 1)
 		return err
@@ -418,12 +479,14 @@ func testAbort(t *testing.T, b upstream.ObjectBackend) {
 	if putPart(id, -1) == nil || putPart(id, 0) == nil || putPart(id, upstream.MaxParts+1) == nil {
 		t.Error("an invalid part number is accepted")
 	}
+
 	parts := []upstream.Part{Part(t, b, "object", id, 1, []byte("part"))}
 	must(t, b.ListMultipart(t.Context(), "object", func(u upstream.Upload) error {
 		return b.AbortMultipart(t.Context(), u.Name, u.ID)
 	}))
 	wantError(t, "a part after the abort", putPart(id, 1), upstream.ErrNotExist)
 	must(t, b.AbortMultipart(t.Context(), "object", id))
+
 	for _, id := range []string{id, "../../etc", ""} {
 		_, err := b.CompleteMultipart(t.Context(), "object", id, parts, upstream.PutOptions{})
 		if err == nil || putPart(id, 1) == nil {
@@ -451,10 +514,12 @@ func testCancelled(t *testing.T, b upstream.Backend) {
 	ctx, cancel := context.WithCancel(t.Context())
 	r, _, err := b.Get(ctx, "object", 0, -1)
 	must(t, err)
+
 	cancel()
 	_, err = io.ReadAll(r)
 	wantError(t, "reading", err, context.Canceled)
 	must(t, r.Close())
+
 	_, errPut := b.Put(ctx, "new", strings.NewReader("x"), 1, upstream.PutOptions{})
 	_, errHead := b.Head(ctx, "object")
 	errList := b.List(ctx, "", "", func(upstream.Info) error { return nil })
@@ -472,6 +537,7 @@ func testNames(t *testing.T, b upstream.Backend, names []string) {
 	if got := List(t, b, "", ""); !slices.Equal(got, want) {
 		t.Errorf("got  %.2000q\nwant %.2000q", got, want)
 	}
+
 	for _, name := range names {
 		wantText(t, b, name, name)
 		must(t, b.Delete(t.Context(), name))
@@ -483,7 +549,7 @@ func testNames(t *testing.T, b upstream.Backend, names []string) {
 
 func testFree(t *testing.T, b upstream.Backend) {
 	if free, err := b.Free(t.Context()); err != nil || free < 1<<20 {
-		t.Errorf("an empty bucket has room for %d bytes: %v", free, err)
+		t.Errorf("an empty backend has room for %d bytes: %v", free, err)
 	}
 }
 
@@ -530,12 +596,14 @@ func Start(t *testing.T, b upstream.ObjectBackend, name string) string {
 // Stream hides all methods of a body except Read.
 func Stream(r io.Reader) io.Reader { return struct{ io.Reader }{r} }
 
+// Bytes returns n bytes that look random. They depend only on n.
 func Bytes(n int) []byte {
 	b := make([]byte, n)
 	_, _ = rand.NewChaCha8([32]byte{byte(n), byte(n >> 8), byte(n >> 16)}).Read(b) // never fails
 	return b
 }
 
+// Put stores data, and fails the test after an error.
 func Put(t *testing.T, b upstream.Backend, name string, data []byte, o upstream.PutOptions) upstream.Info {
 	t.Helper()
 	info, err := b.Put(t.Context(), name, bytes.NewReader(data), int64(len(data)), o)
@@ -543,6 +611,7 @@ func Put(t *testing.T, b upstream.Backend, name string, data []byte, o upstream.
 	return info
 }
 
+// Part uploads one part, and fails the test after an error.
 func Part(t *testing.T, b upstream.ObjectBackend, name, id string, number int, data []byte) upstream.Part {
 	t.Helper()
 	etag, err := b.PutPart(t.Context(), name, id, number, bytes.NewReader(data), int64(len(data)))
@@ -552,6 +621,7 @@ func Part(t *testing.T, b upstream.ObjectBackend, name, id string, number int, d
 	return upstream.Part{Number: number, ETag: etag}
 }
 
+// Get reads a range, and fails the test after an error.
 func Get(t *testing.T, b upstream.Backend, name string, off, n int64) ([]byte, upstream.Info) {
 	t.Helper()
 	r, info, err := b.Get(t.Context(), name, off, n)
@@ -561,6 +631,7 @@ func Get(t *testing.T, b upstream.Backend, name string, off, n int64) ([]byte, u
 	return data, info
 }
 
+// GetError is like [Get], but returns the error.
 func GetError(t *testing.T, b upstream.Backend, name string, off, n int64) ([]byte, error) {
 	r, _, err := b.Get(t.Context(), name, off, n)
 	if err != nil {
@@ -570,6 +641,7 @@ func GetError(t *testing.T, b upstream.Backend, name string, off, n int64) ([]by
 	return data, errors.Join(err, r.Close())
 }
 
+// List returns the listed names, and fails the test after an error.
 func List(t *testing.T, b upstream.Backend, prefix, after string) []string {
 	t.Helper()
 	var names []string

@@ -56,7 +56,8 @@ func (b *Backend) Add(f Fault) {
 func (b *Backend) Reset() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.faults, b.calls = make(map[string]Fault), make(map[string]int)
+	b.faults = make(map[string]Fault)
+	b.calls = make(map[string]int)
 }
 
 // Calls returns the number of calls of a kind.
@@ -72,6 +73,7 @@ func (b *Backend) call(ctx context.Context, op string, fn func() (upstream.Info,
 	b.calls[op]++
 	f := b.faults[op]
 	b.mu.Unlock()
+
 	select {
 	case <-time.After(f.Delay):
 	case <-ctx.Done():
@@ -80,11 +82,14 @@ func (b *Backend) call(ctx context.Context, op string, fn func() (upstream.Info,
 	if f.Err != nil && !f.After {
 		return upstream.Info{}, f.Err
 	}
+
 	info, err := fn()
 	return info, cmp.Or(err, f.Err)
 }
 
-func (b *Backend) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+func (b *Backend) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
 	return b.call(ctx, Put, func() (upstream.Info, error) { return b.ObjectBackend.Put(ctx, name, body, size, o) })
 }
 
@@ -101,7 +106,9 @@ func (b *Backend) Head(ctx context.Context, name string) (upstream.Info, error) 
 }
 
 func (b *Backend) Delete(ctx context.Context, name string) error {
-	_, err := b.call(ctx, Delete, func() (upstream.Info, error) { return upstream.Info{}, b.ObjectBackend.Delete(ctx, name) })
+	_, err := b.call(ctx, Delete, func() (upstream.Info, error) {
+		return upstream.Info{}, b.ObjectBackend.Delete(ctx, name)
+	})
 	return err
 }
 
@@ -109,6 +116,10 @@ func (b *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 	return b.call(ctx, Copy, func() (upstream.Info, error) { return b.ObjectBackend.Copy(ctx, dst, src, o) })
 }
 
-func (b *Backend) CompleteMultipart(ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions) (upstream.Info, error) {
-	return b.call(ctx, Complete, func() (upstream.Info, error) { return b.ObjectBackend.CompleteMultipart(ctx, name, id, parts, o) })
+func (b *Backend) CompleteMultipart(
+	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
+) (upstream.Info, error) {
+	return b.call(ctx, Complete, func() (upstream.Info, error) {
+		return b.ObjectBackend.CompleteMultipart(ctx, name, id, parts, o)
+	})
 }
