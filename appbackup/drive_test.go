@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/upstream"
 )
 
 func TestDriveIsBackend(t *testing.T) {
-	buckettest.Run(t, buckettest.Subject{Open: func(t *testing.T) upstream.Backend {
+	backendtest.Run(t, backendtest.Subject{Open: func(t *testing.T) upstream.Backend {
 		return newDriveBackend(newCloud(), filepath.Join(t.TempDir(), recentFile), func(err error) { t.Error(err) })
 	}})
 }

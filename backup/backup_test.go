@@ -17,7 +17,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/seal"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/test/testfiles"
 	"coffer/upstream"
 )
@@ -38,7 +38,7 @@ type fixture struct {
 func newFixture(tb testing.TB) *fixture {
 	tb.Helper()
 	dir := tb.TempDir()
-	f := &fixture{tb: tb, src: filepath.Join(dir, "src"), backend: testbucket.New()}
+	f := &fixture{tb: tb, src: filepath.Join(dir, "src"), backend: testbackend.New()}
 	if err := os.Mkdir(f.src, 0o755); err != nil {
 		tb.Fatal(err)
 	}

@@ -23,7 +23,7 @@ import (
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/test/exhaustive"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/upstream"
 )
 
@@ -35,7 +35,7 @@ var (
 // unreliable is a Backend with random faults. Calls fail or time out, answers are lost, lists are out of date,
 // and bodies are cut, changed, or belong to another object.
 type unreliable struct {
-	*testbucket.Memory
+	*testbackend.Memory
 	mu    sync.Mutex
 	rng   *rand.Rand
 	rate  int // faults in 1,000 calls
@@ -159,7 +159,7 @@ func foreseen(err error) bool {
 // finds no problem after the faults have ended. Lists may be as old as the waiting period.
 func TestUnreliableBackend(t *testing.T) {
 	f := newFixture(t)
-	u := &unreliable{Memory: f.backend.(*testbucket.Memory), rng: rand.New(rand.NewPCG(*roundsSeed, 4)), wrong: make(map[string]int)}
+	u := &unreliable{Memory: f.backend.(*testbackend.Memory), rng: rand.New(rand.NewPCG(*roundsSeed, 4)), wrong: make(map[string]int)}
 	f.conf.Backend = u
 	f.fill()
 	f.settle()

@@ -16,7 +16,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/seal"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/upstream"
 )
 
@@ -294,7 +294,7 @@ func copyFile(dst, src string) error {
 // The default parameters work too, with large chunks and several packs.
 func TestDefaultFormat(t *testing.T) {
 	f := newFixture(t)
-	f.backend = testbucket.New()
+	f.backend = testbackend.New()
 	f.conf = Config{Backend: f.backend, Keys: seal.NewKey().Keys(seal.NewID())}
 	f.reopen()
 	for i := range 5 {

@@ -19,7 +19,7 @@ import (
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/seal"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/test/testuser"
 	"coffer/upstream"
 )
@@ -27,7 +27,7 @@ import (
 // second returns a second target of the same backup key, with a machine that saves the same source.
 func (f *fixture) second(key seal.Key) *fixture {
 	dir := f.tb.TempDir()
-	g := &fixture{tb: f.tb, src: f.src, backend: testbucket.New(), conf: f.conf}
+	g := &fixture{tb: f.tb, src: f.src, backend: testbackend.New(), conf: f.conf}
 	g.conf.Backend, g.conf.Keys = g.backend, key.Keys(seal.NewID())
 	g.conf.CacheDir, g.conf.StateDir = filepath.Join(dir, "cache"), filepath.Join(dir, "state")
 	g.reopen()

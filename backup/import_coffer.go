@@ -34,7 +34,7 @@ func Import(ctx context.Context, from, to *snapshot.Catalog, forgotten bool, pro
 	return rep, nil
 }
 
-type fromRepo struct{ storage *store.Store }
+type fromRepo struct{ chunkStore *store.Store }
 
 // entry converts an entry of the other repository.
 func (f fromRepo) entry(e *tree.Entry) foreignEntry {
@@ -60,7 +60,7 @@ func (f fromRepo) entry(e *tree.Entry) foreignEntry {
 }
 
 func (f fromRepo) dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, error) {
-	entries, err := f.storage.Dir(ctx, e.from.(*tree.Entry).Subtree)
+	entries, err := f.chunkStore.Dir(ctx, e.from.(*tree.Entry).Subtree)
 	if err != nil {
 		return nil, err
 	}
@@ -72,18 +72,18 @@ func (f fromRepo) dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, err
 }
 
 func (f fromRepo) open(ctx context.Context, e *foreignEntry) io.Reader {
-	spans, err := f.storage.Spans(ctx, e.from.(*tree.Entry))
-	return &dataReader{ctx: ctx, storage: f.storage, spans: spans, err: err}
+	spans, err := f.chunkStore.Spans(ctx, e.from.(*tree.Entry))
+	return &dataReader{ctx: ctx, chunkStore: f.chunkStore, spans: spans, err: err}
 }
 
 // dataReader reads the data of a file, without its holes.
 type dataReader struct {
-	ctx     context.Context
-	storage *store.Store
-	spans   []store.Span
-	next    int // in spans
-	rest    []byte
-	err     error
+	ctx        context.Context
+	chunkStore *store.Store
+	spans      []store.Span
+	next       int // in spans
+	rest       []byte
+	err        error
 }
 
 func (d *dataReader) Read(p []byte) (int, error) {
@@ -92,9 +92,9 @@ func (d *dataReader) Read(p []byte) (int, error) {
 			return 0, io.EOF
 		}
 
-		d.storage.PrefetchSpans(d.ctx, d.spans, d.next)
+		d.chunkStore.PrefetchSpans(d.ctx, d.spans, d.next)
 		if span := d.spans[d.next]; !span.Hole {
-			d.rest, d.err = d.storage.Chunk(d.ctx, span.ID, true)
+			d.rest, d.err = d.chunkStore.Chunk(d.ctx, span.ID, true)
 		}
 		d.next++
 	}

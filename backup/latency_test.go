@@ -13,14 +13,14 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/test/testfiles"
 	"coffer/upstream"
 )
 
 // distantBackend answers each Get after a delay.
 type distantBackend struct {
-	*testbucket.Memory
+	*testbackend.Memory
 	delay time.Duration
 }
 
@@ -46,7 +46,7 @@ func TestRoundTripsAfterSmallBackups(t *testing.T) {
 		// The clock must be later than the times of the files.
 		time.Sleep(time.Until(time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)))
 		f := newFixture(t)
-		backend := &distantBackend{Memory: testbucket.New()}
+		backend := &distantBackend{Memory: testbackend.New()}
 		f.conf.Backend = backend
 
 		// With the usual sizes, the test would spend its time on clearing buffers.

@@ -11,7 +11,7 @@ import (
 
 	"coffer/backup/tree"
 	"coffer/seal"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/upstream"
 )
 
@@ -37,7 +37,7 @@ func TestUnchangedDatabaseNeedsNoPack(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	backend := &packCounter{Backend: testbucket.New()}
+	backend := &packCounter{Backend: testbackend.New()}
 	keys := seal.NewKey().Keys(seal.NewID())
 	for _, cache := range []string{t.TempDir(), t.TempDir()} {
 		for scan := range 4 {

@@ -18,7 +18,7 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/upstream"
 )
 
@@ -37,7 +37,7 @@ func atOnce(o *maintenance.PruneOptions) { o.Now = true }
 
 // age makes all objects older.
 func (f *fixture) age(by time.Duration) {
-	m := f.backend.(*testbucket.Memory)
+	m := f.backend.(*testbackend.Memory)
 	m.Lock()
 	defer m.Unlock()
 	for name, t := range m.Times {

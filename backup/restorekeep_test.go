@@ -16,7 +16,7 @@ import (
 	"coffer/backup/internal/store"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/upstream"
 )
 
@@ -58,7 +58,7 @@ func TestRestoreVerifiesKept(t *testing.T) {
 
 // outage is a backend that serves a few ranges of packs. Then broken decides what happens.
 type outage struct {
-	*testbucket.Memory
+	*testbackend.Memory
 	left   atomic.Int64
 	broken func() error
 }
@@ -85,7 +85,7 @@ func openBelow(tb testing.TB, dir string) (names []string) {
 // interruptible makes the backend of the repository fail on request. It returns the last snapshot.
 func (f *fixture) interruptible() (*outage, *snapshot.Snapshot) {
 	f.tb.Helper()
-	o := &outage{Memory: f.backend.(*testbucket.Memory)}
+	o := &outage{Memory: f.backend.(*testbackend.Memory)}
 	f.conf.Backend = o
 	f.reopen()
 	s, err := latest(f.tb.Context(), f.repo, "")
@@ -217,7 +217,7 @@ func TestRestoreTargetItself(t *testing.T) {
 	hourAgo := time.Now().Add(-time.Hour)
 	must(t, os.Chtimes(f.src, hourAgo, hourAgo))
 	s, _ := f.backup()
-	o := &outage{Memory: f.backend.(*testbucket.Memory)}
+	o := &outage{Memory: f.backend.(*testbackend.Memory)}
 	f.conf.Backend = o
 	f.reopen()
 	o.left.Store(1 << 30)

@@ -508,9 +508,9 @@ func TestLateKeys(t *testing.T) {
 	w.must(call{method: "PUT", path: "/bucket"}, 200)
 }
 
-// TestUpstreamDown: clients get 503 while the backend is offline. Afterwards, the endpoint finds out
+// TestBackendDown: clients get 503 while the backend is offline. Afterwards, the endpoint finds out
 // whether an interrupted write succeeded.
-func TestUpstreamDown(t *testing.T) {
+func TestBackendDown(t *testing.T) {
 	g, l := startLying(t)
 	w := newWire(t, g)
 	w.must(call{method: "PUT", path: "/bucket"}, 200)
@@ -563,9 +563,9 @@ func TestQuietLog(t *testing.T) {
 	}
 }
 
-// TestNothingUpstream: neither names nor contents nor attributes are readable in
+// TestBackendSeesNothing: neither names nor contents nor attributes are readable in
 // the backend.
-func TestNothingUpstream(t *testing.T) {
+func TestBackendSeesNothing(t *testing.T) {
 	g, l := startLying(t)
 	w := newWire(t, g)
 	w.must(call{method: "PUT", path: "/canary-bucket"}, 200)

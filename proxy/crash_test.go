@@ -111,7 +111,7 @@ func TestKilledStartingUpload(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-	upstreams := func() (n int) {
+	countUploads := func() (n int) {
 		if err := g.config.Backend.ListMultipart(t.Context(), "s3/", func(upstream.Upload) error { n++; return nil }); err != nil {
 			t.Fatal(err)
 		}
@@ -128,13 +128,13 @@ func TestKilledStartingUpload(t *testing.T) {
 		store.Tidy(t.Context())
 	}
 	tidy()
-	if upstreams() != 1 {
-		t.Fatalf("%d uploads upstream, want the one that was begun", upstreams())
+	if countUploads() != 1 {
+		t.Fatalf("%d uploads upstream, want the one that was begun", countUploads())
 	}
 	g.config.Backend = aged{g.config.Backend}
 	g.restart()
 	tidy()
-	if upstreams() != 0 {
+	if countUploads() != 0 {
 		t.Error("it is still there")
 	}
 }

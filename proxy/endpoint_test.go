@@ -33,11 +33,11 @@ func (u knownKeys) Keys() (*seal.Keys, error) { return u.keys, nil }
 // testEndpoint is a running Endpoint. It stores objects in a folder, unless a test sets another backend.
 type testEndpoint struct {
 	*Endpoint
-	t        testing.TB
-	config   Config
-	url      string // http://127.0.0.1:PORT
-	upstream string // folder of the backend; "" if it is none
-	server   *httptest.Server
+	t          testing.TB
+	config     Config
+	url        string // http://127.0.0.1:PORT
+	backendDir string // folder of the backend; "" if it is none
+	server     *httptest.Server
 }
 
 // startEndpoint starts an endpoint over a new folder. change may alter its
@@ -57,7 +57,7 @@ func startEndpoint(t testing.TB, change ...func(*Config)) *testEndpoint {
 	for _, f := range change {
 		f(&c)
 	}
-	g := &testEndpoint{t: t, config: c, upstream: path}
+	g := &testEndpoint{t: t, config: c, backendDir: path}
 	g.start()
 	t.Cleanup(g.stop)
 	return g

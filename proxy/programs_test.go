@@ -35,8 +35,8 @@ func (s *shell) same(file, original string, off, n int) {
 	}
 }
 
-// upstreams runs a test over a folder and over MinIO.
-func upstreams(t *testing.T, f func(t *testing.T, g *testEndpoint)) {
+// overBackends runs a test over a folder and over MinIO.
+func overBackends(t *testing.T, f func(t *testing.T, g *testEndpoint)) {
 	t.Parallel()
 	t.Run("folder", func(t *testing.T) { t.Parallel(); f(t, startEndpoint(t)) })
 	t.Run("minio", func(t *testing.T) { t.Parallel(); f(t, startEndpoint(t, overMinIO(t))) })
@@ -57,7 +57,7 @@ func overMinIO(t testing.TB) func(*Config) {
 
 // TestAWS: the endpoint works with both major versions of the AWS command line, if they are installed.
 func TestAWS(t *testing.T) {
-	upstreams(t, func(t *testing.T, g *testEndpoint) {
+	overBackends(t, func(t *testing.T, g *testEndpoint) {
 		s := newShell(t, g)
 		tree := filepath.Join(s.dir, "tree")
 		makeTree(t, tree)
@@ -91,7 +91,7 @@ func TestAWS(t *testing.T) {
 
 // TestRclone: rclone compares sizes and MD5, uses version 1 of ListObjects, and moves objects by copying them.
 func TestRclone(t *testing.T) {
-	upstreams(t, func(t *testing.T, g *testEndpoint) {
+	overBackends(t, func(t *testing.T, g *testEndpoint) {
 		s := newShell(t, g)
 		tree := filepath.Join(s.dir, "tree")
 		makeTree(t, tree)
@@ -163,7 +163,7 @@ func TestRestic(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	upstreams(t, func(t *testing.T, g *testEndpoint) {
+	overBackends(t, func(t *testing.T, g *testEndpoint) {
 		s := newShell(t, g)
 		tree := filepath.Join(s.dir, "tree")
 		makeTree(t, tree)

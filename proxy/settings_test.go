@@ -22,7 +22,7 @@ func TestIndexWithoutCutObject(t *testing.T) {
 	w := newBucket(t)
 	w.must(call{method: "PUT", path: "/bucket/cut", body: make([]byte, 100_000)}, 200)
 	w.must(call{method: "PUT", path: "/bucket/whole", body: []byte("whole")}, 200)
-	err := filepath.WalkDir(w.endpoint.upstream, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(w.endpoint.backendDir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}

@@ -7,7 +7,7 @@
 //
 // A backend repeats each failed request with a [RetryPolicy]. So a long upload repeats only the part that failed.
 //
-// Package buckettest tests this contract. Every backend passes it.
+// Package backendtest tests this contract. Every backend passes it.
 package upstream
 
 import (

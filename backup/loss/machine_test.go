@@ -18,7 +18,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/seal"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/upstream"
 )
 
@@ -48,7 +48,7 @@ type target struct {
 
 // counted counts the requests that read objects.
 type counted struct {
-	*testbucket.Memory
+	*testbackend.Memory
 	reads atomic.Int64
 }
 
@@ -81,7 +81,7 @@ func (m *machine) check(err error) {
 }
 
 func (m *machine) addTarget() *target {
-	t := &target{backend: &counted{Memory: testbucket.New()}, keys: m.key.Repository(seal.NewID())}
+	t := &target{backend: &counted{Memory: testbackend.New()}, keys: m.key.Repository(seal.NewID())}
 	m.open(t)
 	m.repos = append(m.repos, t)
 	return t

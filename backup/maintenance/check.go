@@ -120,7 +120,7 @@ func (x *checkProgress) progress() report.Progress {
 func (m *Maintainer) newChecker(x *checkProgress) *checker {
 	return &checker{
 		// The index does not come from the cache, which would hide damage.
-		survey:        m.newSurvey(m.storage.FetchIndex),
+		survey:        m.newSurvey(m.chunkStore.FetchIndex),
 		checkProgress: x,
 		clean:         make(map[chunk.ID]bool),
 		walked:        make(map[walkedDir]bool),
@@ -137,7 +137,7 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	progress := &checkProgress{options: o, started: time.Now()}
 	stopProgress := report.Every(o.Progress, progress.progress)
 	defer stopProgress()
-	defer m.storage.DropSegments()
+	defer m.chunkStore.DropSegments()
 	ctx = upstream.LongTask(ctx)
 
 	// checker.run reads the tombstones again, and returns the error.
@@ -240,18 +240,18 @@ func (c *checker) walk(ctx context.Context, all []*snapshot.Snapshot) {
 // do not open.
 func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pack.Name, err error) error) error {
 	for _, dir := range []string{store.TombstoneDir, store.SnapshotDir} {
-		names, err := m.storage.ListNames(ctx, dir)
+		names, err := m.chunkStore.ListNames(ctx, dir)
 		if err != nil {
 			return err
 		}
-		names = slices.DeleteFunc(names, m.storage.Removed)
+		names = slices.DeleteFunc(names, m.chunkStore.Removed)
 
 		errs := make([]error, len(names))
 		var g errgroup.Group
 		g.SetLimit(store.Fetchers)
 		for i, n := range names {
 			g.Go(func() error {
-				_, _, errs[i] = m.storage.GetDoc(ctx, dir+n.String())
+				_, _, errs[i] = m.chunkStore.GetDoc(ctx, dir+n.String())
 				return ctx.Err()
 			})
 		}
@@ -294,7 +294,7 @@ func (c *checker) readPacks(ctx context.Context) error {
 	}
 
 	var g errgroup.Group
-	g.SetLimit(max(2, c.repo.storage.Workers()))
+	g.SetLimit(max(2, c.repo.chunkStore.Workers()))
 	err := c.eachManifest(ctx, func(n int, manifest *pack.Manifest) error {
 		if c.chosen(n) {
 			g.Go(func() error { return c.readPack(ctx, n, manifest) })
@@ -331,7 +331,7 @@ func (c *checker) readPack(ctx context.Context, n int, manifest *pack.Manifest) 
 // verify reads a pack from off up to end, and verifies the segments that begin at off. If the range includes the
 // footer, it must be the manifest of the index.
 func (c *checker) verify(ctx context.Context, manifest *pack.Manifest, segments []pack.Segment, off, end int64) error {
-	body, err := c.repo.storage.OpenRange(ctx, manifest.Name, manifest.Size, off, end)
+	body, err := c.repo.chunkStore.OpenRange(ctx, manifest.Name, manifest.Size, off, end)
 	if err != nil {
 		return err
 	}
@@ -345,7 +345,7 @@ func (c *checker) verify(ctx context.Context, manifest *pack.Manifest, segments 
 		}
 		c.bytes.Add(int64(s.Stored))
 		for _, x := range segments[i].Chunks {
-			if c.repo.storage.Sum(data[:x.Len]) != x.ID {
+			if c.repo.chunkStore.Sum(data[:x.Len]) != x.ID {
 				return fmt.Errorf("chunk %s: %w", x.ID, report.ErrCorrupt)
 			}
 			data = data[x.Len:]
@@ -407,7 +407,7 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 
 // prefetch fetches the nodes that the walk has not seen yet.
 func (c *checker) prefetch(ctx context.Context, nodes []chunk.ID) {
-	c.repo.storage.PrefetchStored(ctx, slices.DeleteFunc(nodes, func(id chunk.ID) bool { return c.clean[id] }))
+	c.repo.chunkStore.PrefetchStored(ctx, slices.DeleteFunc(nodes, func(id chunk.ID) bool { return c.clean[id] }))
 }
 
 // file is like dir, for a file.
@@ -450,7 +450,7 @@ func (c *checker) fetch(ctx context.Context, s *snapshot.Snapshot, path string, 
 	if !c.readable(ctx, s, path, id) {
 		return nil, snapshot.ErrSkip
 	}
-	data, err := c.repo.storage.Chunk(ctx, id, true)
+	data, err := c.repo.chunkStore.Chunk(ctx, id, true)
 	if !c.parsed(s, path, id, err) {
 		return nil, snapshot.ErrSkip
 	}
@@ -472,7 +472,7 @@ func (c *checker) readable(ctx context.Context, s *snapshot.Snapshot, path strin
 		}
 
 		// readPacks skips removed packs, so this pack may be damaged.
-		_, err = c.repo.storage.Chunk(ctx, id, true)
+		_, err = c.repo.chunkStore.Chunk(ctx, id, true)
 		if err == nil {
 			return true
 		}
@@ -490,7 +490,7 @@ func (c *checker) blame(s *snapshot.Snapshot, path string, id chunk.ID, err erro
 	locations := c.table.All(id)
 	for _, loc := range locations {
 		name := c.table.Name(loc.Pack)
-		if !c.repo.storage.Removed(name) {
+		if !c.repo.chunkStore.Removed(name) {
 			objects = append(objects, store.PackName(name))
 		}
 	}
@@ -498,7 +498,7 @@ func (c *checker) blame(s *snapshot.Snapshot, path string, id chunk.ID, err erro
 	switch {
 	case len(locations) == 0:
 		objects = []string{store.IndexDir}
-		err = c.repo.storage.Missing(id)
+		err = c.repo.chunkStore.Missing(id)
 	case len(objects) == 0:
 		objects = []string{store.PackName(c.table.Name(locations[0].Pack))}
 	}

@@ -23,7 +23,7 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 	if len(going) == 0 {
 		return nil
 	}
-	storage := p.repo.storage
+	chunkStore := p.repo.chunkStore
 
 	// from has the numbers of the packs that contain a needed chunk.
 	from := make(map[int]bool)
@@ -41,13 +41,13 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 		p.full = err
 
 		// An empty writer adds the packs that were written until then to the index.
-		err = storage.NewWriter(ctx).Finish()
+		err = chunkStore.NewWriter(ctx).Finish()
 	}
 	if err != nil && !errors.Is(err, upstream.ErrFull) {
 		return err
 	}
 	indexed := err == nil
-	if err := storage.Confirm(ctx); err != nil {
+	if err := chunkStore.Confirm(ctx); err != nil {
 		return err
 	}
 
@@ -55,7 +55,7 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 		if !from[loc.Pack] || !p.needs(id) {
 			return
 		}
-		safe := indexed && storage.Has(id, going)
+		safe := indexed && chunkStore.Has(id, going)
 		if !safe {
 			p.hold(id)
 		}
@@ -79,7 +79,7 @@ func (p *pruner) needs(id chunk.ID) bool {
 // affordable chooses the packs that need the least space. The copies of a pass take at most half of the free space,
 // because the originals stay for a day, and backups need space, too.
 func (p *pruner) affordable(ctx context.Context, from map[int]bool) (map[int]bool, error) {
-	free, err := p.repo.storage.Backend().Free(ctx)
+	free, err := p.repo.chunkStore.Backend().Free(ctx)
 	room := (free - p.copied) / 2
 	cheapestFirst := slices.SortedFunc(maps.Keys(from), func(a, b int) int {
 		return cmp.Compare(p.needed[a].bytes, p.needed[b].bytes)
@@ -106,11 +106,11 @@ func (p *pruner) copyPacks(ctx context.Context, from map[int]bool, going map[pac
 	if err != nil || len(chosen) == 0 {
 		return err
 	}
-	w := p.repo.storage.NewRewriter(ctx, going)
+	w := p.repo.chunkStore.NewRewriter(ctx, going)
 
 	// One reader can work while the other waits for the backend.
 	var readers errgroup.Group
-	readers.SetLimit(min(2, p.repo.storage.Workers()))
+	readers.SetLimit(min(2, p.repo.chunkStore.Workers()))
 	err = p.eachManifest(w.Context(), func(number int, manifest *pack.Manifest) error {
 		if chosen[number] {
 			readers.Go(func() error {
@@ -168,22 +168,22 @@ func (p *pruner) copyPack(w *store.Writer, manifest *pack.Manifest, going map[pa
 	}
 
 	var reader store.SegmentReader
-	return reader.ReadPack(ctx, p.repo.storage, info, wants, copyChunk)
+	return reader.ReadPack(ctx, p.repo.chunkStore, info, wants, copyChunk)
 }
 
 // chunksToCopy returns the needed chunks of a pack that have no readable copy in a pack that stays.
 func (p *pruner) chunksToCopy(
 	ctx context.Context, manifest *pack.Manifest, going map[pack.Name]bool,
 ) (wants []store.Want, err error) {
-	storage := p.repo.storage
+	chunkStore := p.repo.chunkStore
 	manifest.Each(func(segment int, off uint32, c pack.Chunk) {
 		if err != nil || !p.needs(c.ID) {
 			return
 		}
 
 		// Verify comes first, because it marks a pack with a damaged copy as lost.
-		err = storage.Verify(ctx, c.ID, going)
-		if !storage.Has(c.ID, going) {
+		err = chunkStore.Verify(ctx, c.ID, going)
+		if !chunkStore.Has(c.ID, going) {
 			wants = append(wants, store.Want{ID: c.ID, Segment: uint32(segment), Off: off, Len: c.Len})
 		}
 	})

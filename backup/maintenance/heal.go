@@ -21,7 +21,7 @@ type healer struct {
 // chunk returns a chunk from this target, from another one, or from the cache of directories. A chunk has the same id
 // at every target of a backup key.
 func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
-	data, err := h.repo.storage.Chunk(ctx, id, ahead)
+	data, err := h.repo.chunkStore.Chunk(ctx, id, ahead)
 	if !report.IsLost(err) {
 		return data, err
 	}
@@ -38,7 +38,7 @@ func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, er
 		}
 	}
 
-	if node := h.repo.storage.CachedNode(id); node != nil {
+	if node := h.repo.chunkStore.CachedNode(id); node != nil {
 		return node, nil
 	}
 	return nil, err
@@ -86,7 +86,7 @@ func (m *Maintainer) giveUp(
 	}
 
 	for _, s := range all {
-		g := &salvager{repo: m, intake: scan.NewIntake(ctx, m.storage), lost: lost}
+		g := &salvager{repo: m, intake: scan.NewIntake(ctx, m.chunkStore), lost: lost}
 		next := *s
 		changed, err := g.dir(ctx, &next.Root)
 		g.intake.Fail(err)
@@ -94,7 +94,7 @@ func (m *Maintainer) giveUp(
 			return done, err
 		}
 
-		halfRead, err := m.storage.FileIDs(ctx, s.HalfRead())
+		halfRead, err := m.chunkStore.FileIDs(ctx, s.HalfRead())
 		if err != nil || g.anyLost(halfRead) {
 			next.Beside = nil
 		}
@@ -128,7 +128,7 @@ func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err er
 	if e.Flags&tree.Missing != 0 {
 		return false, ctx.Err()
 	}
-	entries, err := g.repo.storage.Dir(ctx, e.Subtree)
+	entries, err := g.repo.chunkStore.Dir(ctx, e.Subtree)
 	if report.IsLost(err) {
 		e.Flags |= tree.Missing
 		return true, g.intake.Dir(e, nil)
@@ -160,7 +160,7 @@ func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err er
 
 // file marks e as missing if a part of it is lost.
 func (g *salvager) file(ctx context.Context, e *tree.Entry) (changed bool, err error) {
-	ids, err := g.repo.storage.FileIDs(ctx, e)
+	ids, err := g.repo.chunkStore.FileIDs(ctx, e)
 	if err != nil && !report.IsLost(err) {
 		return false, err
 	}

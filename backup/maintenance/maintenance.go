@@ -12,14 +12,14 @@ import (
 
 // Maintainer looks after one repository. It is safe for concurrent use, also while backups run.
 type Maintainer struct {
-	catalog  *snapshot.Catalog
-	storage  *store.Store
-	problems metric.Counter
+	catalog    *snapshot.Catalog
+	chunkStore *store.Store
+	problems   metric.Counter
 }
 
 // New returns the Maintainer of a repository. It adds the number of problems that checks find to problems.
 func New(c *snapshot.Catalog, problems metric.Counter) *Maintainer {
-	return &Maintainer{catalog: c, storage: c.Store, problems: problems}
+	return &Maintainer{catalog: c, chunkStore: c.Store, problems: problems}
 }
 
 // ObjectProblem is a damaged or missing object.

@@ -60,7 +60,7 @@ func (p *pruner) mergeTombstones(ctx context.Context) error {
 // isDeleted reports whether a tombstone names a pack, and the pack does not exist any more.
 func (p *pruner) isDeleted(name pack.Name) bool {
 	_, exists := p.packs[name]
-	return !exists && p.repo.storage.Removed(name)
+	return !exists && p.repo.chunkStore.Removed(name)
 }
 
 // isOutdated reports whether more than a quarter of the chunks in an index object belong to deleted packs.
@@ -120,7 +120,7 @@ func (p *pruner) mergeIndexes(ctx context.Context) error {
 // rewriteIndexes fills next from the index objects that it replaces, and stores it. It leaves out deleted packs and the
 // packs in seen, and adds the other packs to seen.
 func (p *pruner) rewriteIndexes(ctx context.Context, next *pack.Index, seen map[pack.Name]bool) error {
-	storage := p.repo.storage
+	chunkStore := p.repo.chunkStore
 	collect := func(_ pack.Name, index *pack.Index, err error) error {
 		if err != nil {
 			return err
@@ -133,11 +133,11 @@ func (p *pruner) rewriteIndexes(ctx context.Context, next *pack.Index, seen map[
 		}
 		return nil
 	}
-	if err := storage.EachIndex(ctx, next.Replaces, storage.ReadIndex, collect); err != nil {
+	if err := chunkStore.EachIndex(ctx, next.Replaces, chunkStore.ReadIndex, collect); err != nil {
 		return err
 	}
 
-	_, _, err := storage.PutIndex(ctx, next)
+	_, _, err := chunkStore.PutIndex(ctx, next)
 	return err
 }
 
@@ -155,6 +155,6 @@ func (v *survey) writeIndex(ctx context.Context, manifests []*pack.Manifest) (re
 		return nil, nil
 	}
 
-	_, _, err = v.repo.storage.PutIndex(ctx, &index)
+	_, _, err = v.repo.chunkStore.PutIndex(ctx, &index)
 	return replaced, err
 }

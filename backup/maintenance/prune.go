@@ -55,7 +55,7 @@ type PruneReport struct {
 // error.
 func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, error) {
 	var result PruneReport
-	if o.Now && m.storage.Backend().ListsLate() {
+	if o.Now && m.chunkStore.Backend().ListsLate() {
 		return result, ErrListsLate
 	}
 
@@ -144,7 +144,7 @@ func (s slots) add(l table.Loc) { s[l.Slot/64] |= 1 << (l.Slot % 64) }
 // newPass returns a pass that carries out the tombstones that are older than wait. It adds its numbers to result.
 func (m *Maintainer) newPass(wait time.Duration, result *PruneReport) *pruner {
 	return &pruner{
-		survey: m.newSurvey(m.storage.ReadIndex),
+		survey: m.newSurvey(m.chunkStore.ReadIndex),
 		wait:   wait,
 		clock:  time.Now,
 		many:   smallMany,
@@ -155,7 +155,7 @@ func (m *Maintainer) newPass(wait time.Duration, result *PruneReport) *pruner {
 
 // repairTorn makes sure that the target has the documents that the prune has read from the cache.
 func (p *pruner) repairTorn(ctx context.Context) error {
-	_, err := p.repo.storage.RepairTorn(ctx)
+	_, err := p.repo.chunkStore.RepairTorn(ctx)
 	return err
 }
 
@@ -252,18 +252,18 @@ func (p *pruner) isDue(n pack.Name) bool {
 // markUsed marks the chunks that snapshots need. A directory that is lost stops the pass, because it is unknown which
 // chunks it needs.
 func (p *pruner) markUsed(ctx context.Context) error {
-	storage := p.repo.storage
-	defer storage.DropSegments()
+	chunkStore := p.repo.chunkStore
+	defer chunkStore.DropSegments()
 
 	p.used = make(slots, p.table.Len()/64+1)
 	walked := make(slots, len(p.used))
 	lost := 0
 
-	needs := &snapshot.Needs{Read: storage.NodeData}
+	needs := &snapshot.Needs{Read: chunkStore.NodeData}
 	needs.Dir = func(id chunk.ID) (fresh bool, err error) {
 		loc, exists := p.markChunk(id)
 		if !exists {
-			return false, fmt.Errorf("a repair is needed: %w", storage.Missing(id))
+			return false, fmt.Errorf("a repair is needed: %w", chunkStore.Missing(id))
 		}
 		fresh = !walked.has(loc)
 		walked.add(loc)
@@ -351,7 +351,7 @@ func (p *pruner) delete(ctx context.Context) error {
 	if !p.stuck {
 		objects = append(objects, p.merged()...)
 	}
-	return upstream.DeleteAll(ctx, p.repo.storage.Backend(), objects)
+	return upstream.DeleteAll(ctx, p.repo.chunkStore.Backend(), objects)
 }
 
 // mayDeletePack reports whether a pack is due, and cannot contain the last copy of a needed chunk.
@@ -455,7 +455,7 @@ func (p *pruner) choose() map[pack.Name]bool {
 		switch {
 		case needed.chunks == 0, wasteful:
 			chosen[name] = true
-		case p.repo.storage.Small(listed.Size, needed.chunks):
+		case p.repo.chunkStore.Small(listed.Size, needed.chunks):
 			small[name] = true
 		}
 	}
@@ -469,7 +469,7 @@ func (p *pruner) choose() map[pack.Name]bool {
 // dropTombstone deletes a tombstone that no machine can read. The packs that it names then count as valid again. So
 // data may be lost if another prune is running, or is paused on a sleeping machine.
 func (m *Maintainer) dropTombstone(ctx context.Context, n pack.Name) error {
-	if err := m.storage.Backend().Delete(ctx, store.TombstoneDir+n.String()); err != nil {
+	if err := m.chunkStore.Backend().Delete(ctx, store.TombstoneDir+n.String()); err != nil {
 		return fmt.Errorf("dropping a tombstone: %w", err)
 	}
 	return nil

@@ -19,7 +19,7 @@ const relockers = 8
 // [upstream.Locker]). So a thief of this machine's credentials cannot destroy old backups. Tombstones are locked as
 // well: without them, the packs that they name would count again.
 func (m *Maintainer) Relock(ctx context.Context) error {
-	locker := m.storage.Backend().Locker()
+	locker := m.chunkStore.Backend().Locker()
 	if locker == nil {
 		return nil
 	}
@@ -29,9 +29,9 @@ func (m *Maintainer) Relock(ctx context.Context) error {
 
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.SetLimit(relockers)
-	listErr := m.storage.Backend().List(ctx, "", "", func(info upstream.Info) error {
+	listErr := m.chunkStore.Backend().List(ctx, "", "", func(info upstream.Info) error {
 		name, err := pack.ParseName(path.Base(info.Name))
-		if err == nil && m.storage.Removed(name) {
+		if err == nil && m.chunkStore.Removed(name) {
 			return nil
 		}
 		group.Go(func() error {

@@ -73,9 +73,9 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 		}
 
 		object := dir + name.String()
-		if sealed := m.storage.IntactCopy(dir, name); sealed != nil {
+		if sealed := m.chunkStore.IntactCopy(dir, name); sealed != nil {
 			rep.Cached = append(rep.Cached, object)
-			return m.storage.PutSealed(ctx, object, sealed)
+			return m.chunkStore.PutSealed(ctx, object, sealed)
 		}
 
 		mayDelete := o.GiveUp && corrupt && !errors.Is(err, store.ErrBroken)

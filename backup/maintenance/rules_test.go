@@ -9,7 +9,7 @@ import (
 	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
 	"coffer/backup/snapshot"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 )
 
 // Each rule of FORMAT.md has a schedule that loses saved data without the rule, and loses nothing with it.
@@ -323,7 +323,7 @@ func otherTarget(s *scene, rule bool) bool {
 	p := y.pass()
 	y.steps(p, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex)
 	if !rule {
-		other := &scene{t: s.t, backend: testbucket.New(), keys: s.keys}
+		other := &scene{t: s.t, backend: testbackend.New(), keys: s.keys}
 		m := other.machine()
 		n := m.orphan(1)
 		i, err := other.backend.Head(s.t.Context(), store.PackName(n))

@@ -22,7 +22,7 @@ import (
 	"coffer/backup/tree"
 	"coffer/internal/metric"
 	"coffer/seal"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/test/testfiles"
 	"coffer/upstream"
 )
@@ -31,12 +31,12 @@ import (
 // test can leave out a rule by calling the steps of a backup or prune itself.
 type scene struct {
 	t       *testing.T
-	backend *testbucket.Memory
+	backend *testbackend.Memory
 	keys    *seal.Keys
 }
 
 func newScene(t *testing.T) *scene {
-	return &scene{t: t, backend: testbucket.New(), keys: seal.NewKey().Keys(seal.NewID())}
+	return &scene{t: t, backend: testbackend.New(), keys: seal.NewKey().Keys(seal.NewID())}
 }
 
 var must = testfiles.Must
@@ -86,7 +86,7 @@ func (m *machine) lacks(s *snapshot.Snapshot) bool {
 
 // port is the connection of one machine to the backend.
 type port struct {
-	*testbucket.Memory
+	*testbackend.Memory
 	mu     sync.Mutex
 	prefix string
 	do     func()

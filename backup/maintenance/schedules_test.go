@@ -194,7 +194,7 @@ func TestPruneKeepsTinyChunks(t *testing.T) {
 	format.Chunk = chunk.Params{Min: 64, Normal: 64, Max: 80, Candidate: 1}
 	st, err := store.Open(store.Config{Backend: s.backend, Keys: s.keys, Format: format})
 	must(t, err)
-	m.Store, m.storage = st, st
+	m.Store, m.chunkStore = st, st
 	snap, in := m.store(), scan.NewIntake(t.Context(), st)
 	file := tree.Entry{Name: "file", Type: tree.File, Size: 6 << 20}
 	in.Fail(in.File(&file, io.LimitReader(rand.Reader, file.Size)))

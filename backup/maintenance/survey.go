@@ -55,7 +55,7 @@ func (m *Maintainer) newSurvey(read indexReader) *survey {
 	return &survey{
 		repo:     m,
 		read:     read,
-		table:    m.storage.EmptyTable(),
+		table:    m.chunkStore.EmptyTable(),
 		problems: make(map[string]*ObjectProblem),
 		damaged:  make(map[pack.Name]bool),
 	}
@@ -65,11 +65,11 @@ func (m *Maintainer) newSurvey(read indexReader) *survey {
 // writes packs first. So each pack in a listed index object is also in the list of packs, unless it was lost or
 // deleted.
 func (v *survey) build(ctx context.Context) error {
-	storage := v.repo.storage
-	if err := storage.Refresh(ctx); err != nil {
+	chunkStore := v.repo.chunkStore
+	if err := chunkStore.Refresh(ctx); err != nil {
 		return err
 	}
-	err := storage.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error { return v.load(ctx, listed) })
+	err := chunkStore.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error { return v.load(ctx, listed) })
 	if err != nil {
 		return err
 	}
@@ -85,16 +85,16 @@ func (v *survey) build(ctx context.Context) error {
 
 // load lists the packs, and reads the listed index objects into a new table.
 func (v *survey) load(ctx context.Context, listed map[pack.Name]upstream.Info) error {
-	storage := v.repo.storage
-	v.table = storage.EmptyTable()
+	chunkStore := v.repo.chunkStore
+	v.table = chunkStore.EmptyTable()
 	v.indexes = make(map[pack.Name]*indexObject)
 	v.packs = make(map[pack.Name]listedPack)
-	if err := storage.List(ctx, store.PackDir, v.notePack); err != nil {
+	if err := chunkStore.List(ctx, store.PackDir, v.notePack); err != nil {
 		return err
 	}
 
 	names := slices.Collect(maps.Keys(listed))
-	return storage.EachIndex(ctx, names, v.read, func(name pack.Name, index *pack.Index, err error) error {
+	return chunkStore.EachIndex(ctx, names, v.read, func(name pack.Name, index *pack.Index, err error) error {
 		object := &indexObject{Info: listed[name], err: err}
 		v.indexes[name] = object
 		if err != nil {
@@ -134,7 +134,7 @@ func (v *survey) notePack(n pack.Name, i upstream.Info) {
 // add adds a pack to the table, and returns its number.
 func (v *survey) add(manifest *pack.Manifest) int {
 	state := table.Valid
-	if v.repo.storage.Removed(manifest.Name) {
+	if v.repo.chunkStore.Removed(manifest.Name) {
 		state = table.Removed
 	}
 	return v.table.Add(manifest, state)
@@ -154,7 +154,7 @@ func (v *survey) examine(ctx context.Context, n int) error {
 	}
 
 	var damage error
-	info, err := v.repo.storage.Backend().Head(ctx, store.PackName(name))
+	info, err := v.repo.chunkStore.Backend().Head(ctx, store.PackName(name))
 	switch {
 	case errors.Is(err, upstream.ErrNotExist):
 		damage = report.ErrNotExist
@@ -189,17 +189,17 @@ func (v *survey) readFooters(ctx context.Context) error {
 			continue
 		}
 
-		manifest, err := v.repo.storage.Footer(ctx, n, upstream.Info{Name: store.PackName(n), Size: i.Size})
+		manifest, err := v.repo.chunkStore.Footer(ctx, n, upstream.Info{Name: store.PackName(n), Size: i.Size})
 		switch {
 		case err == nil:
 			v.unindexed = append(v.unindexed, manifest)
 			v.add(manifest)
-			v.repo.storage.AddUnindexed(manifest)
+			v.repo.chunkStore.AddUnindexed(manifest)
 		case errors.Is(err, report.ErrNotExist):
 			delete(v.packs, n)
 		case !errors.Is(err, report.ErrCorrupt):
 			return err
-		case !v.repo.storage.Removed(n):
+		case !v.repo.chunkStore.Removed(n):
 			v.packProblem(n, err)
 		}
 	}
@@ -232,8 +232,8 @@ func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) 
 			readable = append(readable, name)
 		}
 	}
-	storage := v.repo.storage
-	return storage.EachIndex(ctx, readable, storage.ReadIndex, func(_ pack.Name, index *pack.Index, err error) error {
+	chunkStore := v.repo.chunkStore
+	return chunkStore.EachIndex(ctx, readable, chunkStore.ReadIndex, func(_ pack.Name, index *pack.Index, err error) error {
 		if err != nil {
 			return err
 		}
@@ -257,7 +257,7 @@ func (v *survey) packProblem(n pack.Name, err error) {
 	if !report.IsLost(err) {
 		return
 	}
-	v.repo.storage.MarkLost(n)
+	v.repo.chunkStore.MarkLost(n)
 
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -20,7 +20,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/seal"
 	"coffer/test/exhaustive"
-	"coffer/test/testbucket"
+	"coffer/test/testbackend"
 	"coffer/upstream"
 )
 
@@ -74,7 +74,7 @@ const worldSteps = 900
 
 // worldMachine is one machine. It runs one program at a time.
 type worldMachine struct {
-	testbucket.Plain
+	testbackend.Plain
 	w     *world
 	id    int
 	repo  *repo

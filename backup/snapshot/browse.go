@@ -16,14 +16,14 @@ import (
 var ErrNoPath error = store.NotExist("there is no such file or folder")
 
 // Browser reads the snapshots of one repository. It is safe for concurrent use.
-type Browser struct{ storage *store.Store }
+type Browser struct{ chunkStore *store.Store }
 
 // NewBrowser returns a Browser for the chunks in st.
 func NewBrowser(st *store.Store) *Browser { return &Browser{st} }
 
 // Prefetch prepares reads in many snapshots, so that they need not wait for one request after the other.
 func (r *Browser) Prefetch(ctx context.Context, all []*Snapshot) {
-	r.storage.Prefetch(ctx, Roots(all))
+	r.chunkStore.Prefetch(ctx, Roots(all))
 }
 
 // Entry describes a file, directory or other object of a snapshot. Names can contain any byte except "/" and NUL.
@@ -103,7 +103,7 @@ func (r *Browser) find(ctx context.Context, s *Snapshot, name string) (tree.Entr
 		if e.Type != tree.Dir {
 			return e, fmt.Errorf("%q in snapshot %.8s: %w", name, s.ID, ErrNoPath)
 		}
-		child, err := r.storage.Child(ctx, e.Subtree, part)
+		child, err := r.chunkStore.Child(ctx, e.Subtree, part)
 
 		// Only the bare error means an unknown name. A wrapped error means that the directory is lost.
 		if err == report.ErrNotExist {
@@ -156,11 +156,11 @@ func (r *Browser) walk(ctx context.Context, name string, e *tree.Entry, fn func(
 		return nil
 	}
 
-	entries, err := r.storage.Dir(ctx, e.Subtree)
+	entries, err := r.chunkStore.Dir(ctx, e.Subtree)
 	if err != nil {
 		return fmt.Errorf("directory %q: %w", name, err)
 	}
-	r.storage.Prefetch(ctx, store.Subtrees(entries))
+	r.chunkStore.Prefetch(ctx, store.Subtrees(entries))
 	for i := range entries {
 		if err := r.walk(ctx, tree.Join(name, entries[i].Name), &entries[i], fn); err != nil {
 			return err

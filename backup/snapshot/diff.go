@@ -77,7 +77,7 @@ func (r *Browser) diff(ctx context.Context, name string, a, b *tree.Entry, fn fu
 		return fmt.Errorf("directory %q: %w", name, err)
 	}
 
-	r.storage.Prefetch(ctx, differingDirs(olds, news))
+	r.chunkStore.Prefetch(ctx, differingDirs(olds, news))
 	for x, y := range tree.Pairs(olds, news) {
 		if err := r.diff(ctx, tree.Join(name, cmp.Or(x, y).Name), x, y, fn); err != nil {
 			return err
@@ -128,7 +128,7 @@ func (r *Browser) below(ctx context.Context, e, other *tree.Entry) ([]tree.Entry
 	if other != nil && other.Type == tree.Dir && other.Subtree == e.Subtree {
 		return nil, nil
 	}
-	return r.storage.Dir(ctx, e.Subtree)
+	return r.chunkStore.Dir(ctx, e.Subtree)
 }
 
 // changed says how two entries differ. It ignores the content of directories.

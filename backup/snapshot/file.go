@@ -34,7 +34,7 @@ func (r *Browser) open(ctx context.Context, s *Snapshot, name string, e *tree.En
 		return nil, neverRead(s, name)
 	}
 
-	spans, err := r.storage.Spans(ctx, e)
+	spans, err := r.chunkStore.Spans(ctx, e)
 	if err != nil {
 		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, s.ID, err)
 	}
@@ -91,9 +91,9 @@ func (f *File) chunk(ctx context.Context, i int) ([]byte, error) {
 
 	inOrder := f.lastSpan == i-1
 	if inOrder {
-		f.browser.storage.PrefetchSpans(ctx, f.spans, i)
+		f.browser.chunkStore.PrefetchSpans(ctx, f.spans, i)
 	}
-	data, err := f.browser.storage.Chunk(ctx, f.spans[i].ID, inOrder && i > 0)
+	data, err := f.browser.chunkStore.Chunk(ctx, f.spans[i].ID, inOrder && i > 0)
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func (c *Child) Children(ctx context.Context) ([]*Child, error) {
 	if err := c.directory(); err != nil {
 		return nil, err
 	}
-	entries, err := c.browser.storage.Dir(ctx, c.raw.Subtree)
+	entries, err := c.browser.chunkStore.Dir(ctx, c.raw.Subtree)
 	if err != nil {
 		return nil, fmt.Errorf("%q in snapshot %.8s: %w", c.Name, c.snapshot.ID, err)
 	}
@@ -141,7 +141,7 @@ func (c *Child) Child(ctx context.Context, name string) (*Child, error) {
 	if err := c.directory(); err != nil {
 		return nil, err
 	}
-	e, err := c.browser.storage.Child(ctx, c.raw.Subtree, name)
+	e, err := c.browser.chunkStore.Child(ctx, c.raw.Subtree, name)
 	if err != nil {
 		return nil, fmt.Errorf("%q in snapshot %.8s: %w", name, c.snapshot.ID, err)
 	}

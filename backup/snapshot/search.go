@@ -27,7 +27,7 @@ func (r *Browser) Search(
 	x := searcher{
 		browser: r,
 		match:   match,
-		spare:   make(chan struct{}, r.storage.Workers()),
+		spare:   make(chan struct{}, r.chunkStore.Workers()),
 		dirs:    make(map[chunk.ID]*foundDir),
 	}
 
@@ -86,7 +86,7 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 	}
 
 	relevant := func(e *tree.Entry) bool { return e.Type == tree.Dir || x.match(e.Name) }
-	entries, err := x.browser.storage.Select(ctx, id, relevant)
+	entries, err := x.browser.chunkStore.Select(ctx, id, relevant)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 
 // subdirs searches the directories among entries, several at a time.
 func (x *searcher) subdirs(ctx context.Context, entries []tree.Entry) ([]*foundDir, error) {
-	x.browser.storage.Prefetch(ctx, x.unread(store.Subtrees(entries)))
+	x.browser.chunkStore.Prefetch(ctx, x.unread(store.Subtrees(entries)))
 	found := make([]*foundDir, len(entries))
 	g, ctx := errgroup.WithContext(ctx)
 	for i := range entries {

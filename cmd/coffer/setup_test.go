@@ -232,7 +232,7 @@ func TestRecoveryWithoutSystemd(t *testing.T) {
 }
 
 // Each target that cannot work is refused before the sheet, at the question that has named it.
-func TestSetupTestsPlaceFirst(t *testing.T) {
+func TestSetupTestsTargetFirst(t *testing.T) {
 	p := newPerson(t)
 	started := p.path("started")
 	readOnly := t.TempDir()

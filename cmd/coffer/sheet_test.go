@@ -147,7 +147,7 @@ func TestSetupWithPrinter(t *testing.T) {
 }
 
 // The owner prints the sheet, goes back, and chooses another target. The first paper has the same key, but is refused.
-func TestSheetOfAnotherPlace(t *testing.T) {
+func TestSheetOfAnotherTarget(t *testing.T) {
 	p := newPerson(t).withSystemd("")
 	var first printedPage
 	var second printer

@@ -19,14 +19,14 @@ const (
 	listingTimeout = 5 * time.Second  // before a listing, which does not depend on the result
 )
 
-// storageFunc changes the files of one location in the backend.
-type storageFunc func(context.Context) error
+// backendChange changes the files of one location in the backend.
+type backendChange func(context.Context) error
 
 // replace makes o the newest version of its key. It locks the key and calls the check of w. If this succeeds, it
 // assigns a generation, calls do to change the backend, and commits the change of the index. A null version replaces
 // the previous null version.
 func (s *Store) replace(
-	ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do storageFunc,
+	ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do backendChange,
 ) error {
 	release := s.keepBucket(w.Bucket)
 	defer release()
@@ -35,7 +35,7 @@ func (s *Store) replace(
 
 // replaceLocked is like replace. The caller has called keepBucket, and holds the lock of the key.
 func (s *Store) replaceLocked(
-	ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do storageFunc,
+	ctx context.Context, w *Write, at location, o *index.Object, parts []seal.Part, do backendChange,
 ) error {
 	bucket, err := s.index.Bucket(w.Bucket)
 	if err != nil {
@@ -97,7 +97,7 @@ func (s *Store) replacedVersion(at location, newest *index.Object) (*index.Objec
 // writeVersion calls do to create the file of o, whose envelope has a new generation. Then o replaces old in the index,
 // and the file of old is deleted. old may be nil. The caller holds the lock of the key and has called resolve.
 func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Object, parts []seal.Part,
-	do storageFunc) error {
+	do backendChange) error {
 	var replaced []uint64
 	if old != nil {
 		replaced = []uint64{old.Envelope}
@@ -129,7 +129,7 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 // The caller holds the lock of the key and has called resolve. Once do has returned nil, the result is committed even
 // if the client is gone.
 func (s *Store) write(
-	ctx context.Context, at location, generation uint64, do storageFunc, keep func(*index.Change),
+	ctx context.Context, at location, generation uint64, do backendChange, keep func(*index.Change),
 ) error {
 	if err := s.CheckEpoch(ctx); err != nil {
 		return err

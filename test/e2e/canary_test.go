@@ -42,10 +42,10 @@ func written(secret []byte) []string {
 // TestCanary uses all of coffer with marked secrets. Then it looks for them in everything that
 // others can read: logs, metrics, command output, process lists, the servers' disks and the backend.
 func TestCanary(t *testing.T) {
-	storages(t, canaryTour)
+	overBackends(t, canaryTour)
 }
 
-func canaryTour(t *testing.T, up storage) {
+func canaryTour(t *testing.T, up testBackend) {
 	v, target, stored, env, level := startVault(t), up.target, up.dir, up.env, "debug"
 	if target == stored {
 		level = "info"

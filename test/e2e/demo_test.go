@@ -65,7 +65,7 @@ func TestDemo(t *testing.T) {
 	if got, err := getObject(t, s3, "letters", "2026/to anna.raw"); got != photos {
 		t.Errorf("the S3 endpoint returned another object: %v", err)
 	}
-	notUpstream(t, target, "Copyright 2009 The Go Authors", "package http", "server.go", "photos.raw", "letters", "to anna", "stapler", photos[:32])
+	notReadableIn(t, target, "Copyright 2009 The Go Authors", "package http", "server.go", "photos.raw", "letters", "to anna", "stapler", photos[:32])
 	say("An S3 program has stored an object and got it back. The target contains no name and no content that can be read.")
 
 	service.Kill()

@@ -124,7 +124,7 @@ func (w *s3Worker) multipart(ctx context.Context, c *minio.Core, key, data strin
 // incomplete, and nothing may be left behind.
 func TestEndpointKilled(t *testing.T) {
 	t.Parallel()
-	for name, start := range lateStorages {
+	for name, start := range lateBackends {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := newEndpointChaos(t, start(t))
@@ -142,7 +142,7 @@ func TestEndpointKilled(t *testing.T) {
 type endpointChaos struct {
 	*machine
 	t       *testing.T
-	up      lateStorage
+	up      lateBackend
 	rng     *rand.Rand
 	workers []*s3Worker
 
@@ -151,7 +151,7 @@ type endpointChaos struct {
 	kills, moveKills int
 }
 
-func newEndpointChaos(t *testing.T, up lateStorage) *endpointChaos {
+func newEndpointChaos(t *testing.T, up lateBackend) *endpointChaos {
 	c := &endpointChaos{machine: newMachine(t, up.env...), t: t, up: up, rng: rand.New(rand.NewPCG(*seed, 99))}
 	c.setUpS3(up.address + "/first")
 	c.service, c.client = c.serveS3("chaos")

@@ -20,8 +20,8 @@ import (
 	"coffer/test/testssh"
 )
 
-// lateStorage is a backend that executes some requests of the S3 endpoint late. It has room for several targets.
-type lateStorage struct {
+// lateBackend is a backend that executes some requests of the S3 endpoint late. It has room for several targets.
+type lateBackend struct {
 	address string // append "/NAME" for a target
 	dir     string // contains the folder NAME
 	env     []string
@@ -35,26 +35,26 @@ type lateRequests interface {
 	count() int // of the requests that were executed late
 }
 
-// lateStorages has a function for each kind of target.
-var lateStorages = map[string]func(*testing.T) lateStorage{
-	"folder": func(t *testing.T) lateStorage {
+// lateBackends has a function for each kind of target.
+var lateBackends = map[string]func(*testing.T) lateBackend{
+	"folder": func(t *testing.T) lateBackend {
 		dir := t.TempDir()
-		return lateStorage{address: dir, dir: dir, late: &lateFiles{t: t, dir: dir}}
+		return lateBackend{address: dir, dir: dir, late: &lateFiles{t: t, dir: dir}}
 	},
-	"minio": func(t *testing.T) lateStorage {
+	"minio": func(t *testing.T) lateBackend {
 		server := testminio.Start(t)
 		front := newLateFront(t, server.Endpoint, 10)
-		return lateStorage{address: front.URL, dir: server.Dir, env: server.Env(), late: front}
+		return lateBackend{address: front.URL, dir: server.Dir, env: server.Env(), late: front}
 	},
-	"sftp": func(t *testing.T) lateStorage {
+	"sftp": func(t *testing.T) lateBackend {
 		server, dir := testssh.Start(t), t.TempDir()
 		env := []string{"PATH=" + server.Path}
-		return lateStorage{address: "sftp://" + server.Address + dir, dir: dir, env: env, late: &lateFiles{t: t, dir: dir}}
+		return lateBackend{address: "sftp://" + server.Address + dir, dir: dir, env: env, late: &lateFiles{t: t, dir: dir}}
 	},
-	"rclone": func(t *testing.T) lateStorage {
+	"rclone": func(t *testing.T) lateBackend {
 		dir := t.TempDir()
 		env := []string{"RCLONE_CONFIG_DISK_TYPE=local"}
-		return lateStorage{address: "rclone:disk:" + dir, dir: dir, env: env, late: &lateFiles{t: t, dir: dir}}
+		return lateBackend{address: "rclone:disk:" + dir, dir: dir, env: env, late: &lateFiles{t: t, dir: dir}}
 	},
 }
 

@@ -59,7 +59,7 @@ func testRemoteEndpoint(t *testing.T, target, dir, env string) {
 	if got := listObjects(t, c, "films"); len(got) != 3 {
 		t.Errorf("the bucket contains %v", got)
 	}
-	notUpstream(t, dir, "holiday", film[:32], film[10<<20:][:32])
+	notReadableIn(t, dir, "holiday", film[:32], film[10<<20:][:32])
 }
 
 // "s3 on" prints no tick unless a test object has arrived, and the service can use the new settings.

@@ -16,7 +16,7 @@ import (
 // The program aws stores a large file, and reads it after the service was killed. The backend contains neither its name
 // nor its content.
 func TestAWSCopy(t *testing.T) {
-	storages(t, func(t *testing.T, up storage) {
+	overBackends(t, func(t *testing.T, up testBackend) {
 		m, film := newMachine(t, up.env...), random(20<<20) // aws sends three parts
 		m.setUpS3(up.target)
 		m.Write("holiday film.mp4", film)
@@ -34,7 +34,7 @@ func TestAWSCopy(t *testing.T) {
 		if got := listObjects(t, c, "films"); got["2026/holiday film.mp4"] != len(film) {
 			t.Errorf("the listing does not show the plain size: %v", got)
 		}
-		notUpstream(t, up.dir, "films", "holiday", film[:32], film[10<<20:][:32])
+		notReadableIn(t, up.dir, "films", "holiday", film[:32], film[10<<20:][:32])
 	})
 }
 
@@ -112,11 +112,11 @@ func TestLostObject(t *testing.T) {
 		t.Errorf("boto3 gets no region: %s", env)
 	}
 	m.Must("coffer", "s3", "off", "--yes")
-	notUpstream(t, m.Home, strings.TrimSpace(secret))
+	notReadableIn(t, m.Home, strings.TrimSpace(secret))
 }
 
-// notUpstream fails if a file below dir contains one of the needles in its name or content.
-func notUpstream(t *testing.T, dir string, needles ...string) {
+// notReadableIn fails if a file below dir contains one of the needles in its name or content.
+func notReadableIn(t *testing.T, dir string, needles ...string) {
 	t.Helper()
 	lookThrough(t, canary{what: fmt.Sprintf("one of %.20q", needles), needles: needles}, dir)
 }

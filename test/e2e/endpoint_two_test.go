@@ -11,7 +11,7 @@ import (
 // Two machines with S3 endpoints have the same target. Only one of the endpoints stores objects there, until the user
 // moves the objects to the other endpoint. Then the other endpoint has all of them.
 func TestTwoEndpoints(t *testing.T) {
-	storages(t, func(t *testing.T, up storage) {
+	overBackends(t, func(t *testing.T, up testBackend) {
 		anna, ben := newMachine(t, up.env...), newMachine(t, up.env...)
 		anna.setUpS3(up.target)
 		anna.Must("coffer", "backup")

@@ -97,25 +97,25 @@ func listObjects(t testing.TB, c *minio.Client, bucket string) map[string]int {
 	return sizes
 }
 
-// backend is a place for backups.
-type storage struct {
+// testBackend is a backend for backups.
+type testBackend struct {
 	target string   // for "coffer setup"
 	dir    string   // contains its files
 	env    []string // contains its access key
 }
 
-// backends runs a test over a folder and over MinIO.
-func storages(t *testing.T, test func(t *testing.T, up storage)) {
+// overBackends runs a test over a folder and over MinIO.
+func overBackends(t *testing.T, test func(t *testing.T, up testBackend)) {
 	t.Parallel()
 	t.Run("folder", func(t *testing.T) {
 		t.Parallel()
 		dir := t.TempDir()
-		test(t, storage{dir, dir, nil})
+		test(t, testBackend{dir, dir, nil})
 	})
 	t.Run("minio", func(t *testing.T) {
 		t.Parallel()
 		s := testminio.Start(t)
-		test(t, storage{s.Endpoint + "/backups", filepath.Join(s.Dir, "backups"), s.Env()})
+		test(t, testBackend{s.Endpoint + "/backups", filepath.Join(s.Dir, "backups"), s.Env()})
 	})
 }
 

@@ -10,7 +10,7 @@ import (
 
 // One bit of an object is flipped. check or restore must name the object, and all restored files must
 // be correct.
-func TestFlippedBitUpstream(t *testing.T) {
+func TestFlippedBitInBackend(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	up := t.TempDir()

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
@@ -22,7 +22,7 @@ var hostileNames = []string{
 }
 
 func TestFolder(t *testing.T) {
-	buckettest.RunObjectBackend(t, buckettest.Subject{
+	backendtest.RunObjectBackend(t, backendtest.Subject{
 		Open: func(t *testing.T) upstream.Backend {
 			f, err := folder.Create(t.TempDir())
 			if err != nil {

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -29,8 +29,8 @@ func TestFolderOnFullDisk(t *testing.T) {
 	defer f.Close()
 	acked := make(map[string][]byte)
 	write := func(name string, size int) error {
-		data := buckettest.Bytes(size)
-		_, err := f.Put(t.Context(), name, buckettest.Stream(bytes.NewReader(data)), int64(len(data)), upstream.PutOptions{Meta: map[string]string{"k": "v"}})
+		data := backendtest.Bytes(size)
+		_, err := f.Put(t.Context(), name, backendtest.Stream(bytes.NewReader(data)), int64(len(data)), upstream.PutOptions{Meta: map[string]string{"k": "v"}})
 		if err == nil {
 			acked[name] = data
 		}
@@ -59,11 +59,11 @@ func TestFolderOnFullDisk(t *testing.T) {
 	}
 	intact := func() {
 		t.Helper()
-		if names := buckettest.List(t, f, "", ""); len(names) != len(acked) {
+		if names := backendtest.List(t, f, "", ""); len(names) != len(acked) {
 			t.Errorf("%d objects are listed, %d were acknowledged", len(names), len(acked))
 		}
 		for name, want := range acked {
-			if got, info := buckettest.Get(t, f, name, 0, -1); !bytes.Equal(got, want) || info.Meta["k"] != "v" {
+			if got, info := backendtest.Get(t, f, name, 0, -1); !bytes.Equal(got, want) || info.Meta["k"] != "v" {
 				t.Errorf("%s: %d bytes", name, len(got))
 			}
 		}

@@ -12,7 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -51,7 +51,7 @@ func TestFolderReadOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	if b, _ := buckettest.Get(t, f, "object", 0, -1); string(b) != "data" {
+	if b, _ := backendtest.Get(t, f, "object", 0, -1); string(b) != "data" {
 		t.Errorf("read %q", b)
 	}
 	_, errPut := f.Put(t.Context(), "object", strings.NewReader("new"), 3, upstream.PutOptions{})
@@ -123,8 +123,8 @@ func TestPartsNotRemoved(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	id := buckettest.Start(t, f, "object")
-	part := buckettest.Part(t, f, "object", id, 1, []byte("data"))
+	id := backendtest.Start(t, f, "object")
+	part := backendtest.Part(t, f, "object", id, 1, []byte("data"))
 	busy := filepath.Join(dir, ".coffer/parts", id, "mounted")
 	if err := os.Mkdir(busy, 0o700); err != nil {
 		t.Fatal(err)
@@ -133,7 +133,7 @@ func TestPartsNotRemoved(t *testing.T) {
 	if _, err := f.CompleteMultipart(t.Context(), "object", id, []upstream.Part{part}, upstream.PutOptions{}); err != nil {
 		t.Error(err)
 	}
-	if got, _ := buckettest.Get(t, f, "object", 0, -1); string(got) != "data" {
+	if got, _ := backendtest.Get(t, f, "object", 0, -1); string(got) != "data" {
 		t.Errorf("got %q", got)
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testfiles"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -107,7 +107,7 @@ func wantSilent(t *testing.T, limit time.Duration, call func() error) {
 }
 
 func TestContract(t *testing.T) {
-	buckettest.RunObjectBackend(t, buckettest.Subject{Open: func(t *testing.T) upstream.Backend {
+	backendtest.RunObjectBackend(t, backendtest.Subject{Open: func(t *testing.T) upstream.Backend {
 		_, b := newShare(t)
 		return b
 	}})

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/upstream"
 	"coffer/upstream/s3"
 )
@@ -18,7 +18,7 @@ func fill(t *testing.T, b upstream.Backend, dir string, n int) (names []string) 
 	t.Helper()
 	for i := range n {
 		names = append(names, fmt.Sprintf("%s/%d", dir, i))
-		buckettest.Put(t, b, names[i], []byte("x"), upstream.PutOptions{})
+		backendtest.Put(t, b, names[i], []byte("x"), upstream.PutOptions{})
 	}
 	return names
 }
@@ -47,7 +47,7 @@ func TestDeleteManyLocked(t *testing.T) {
 	if err := upstream.DeleteAll(t.Context(), b, names); err != nil {
 		t.Fatal(err)
 	}
-	if left := buckettest.List(t, b, "", ""); len(left) != 0 {
+	if left := backendtest.List(t, b, "", ""); len(left) != 0 {
 		t.Errorf("left are %q", left)
 	}
 	if objects, _ := hidden(t, thief, c); objects != 5 {

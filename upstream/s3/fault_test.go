@@ -27,7 +27,7 @@ import (
 
 	"coffer/internal/limit"
 	"coffer/internal/telemetry"
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testminio"
 	"coffer/upstream"
 	"coffer/upstream/s3"
@@ -125,7 +125,7 @@ func openWire(t *testing.T, retries int) (*s3.Backend, *wire) {
 // complete.
 func TestRetry(t *testing.T) {
 	b, w := openWire(t, 3)
-	data := buckettest.Bytes(300_000)
+	data := backendtest.Bytes(300_000)
 	w.reset(func(n int, r *http.Request) (*http.Response, error) {
 		switch n {
 		case 0:
@@ -138,13 +138,13 @@ func TestRetry(t *testing.T) {
 		}
 		return nil, nil
 	}, nil)
-	buckettest.Put(t, b, "object", data, upstream.PutOptions{})
+	backendtest.Put(t, b, "object", data, upstream.PutOptions{})
 	if w.count() != 3 {
 		t.Errorf("%d requests, want 3", w.count())
 	}
 	w.reset(nil, lose(1))
-	buckettest.Put(t, b, "object", data, upstream.PutOptions{})
-	if got, _ := buckettest.Get(t, b, "object", 0, -1); !bytes.Equal(got, data) {
+	backendtest.Put(t, b, "object", data, upstream.PutOptions{})
+	if got, _ := backendtest.Get(t, b, "object", 0, -1); !bytes.Equal(got, data) {
 		t.Errorf("%d other bytes", len(got))
 	}
 	w.reset(nil, lose(1))
@@ -157,9 +157,9 @@ func TestRetry(t *testing.T) {
 func TestConditionLost(t *testing.T) {
 	b, w := openWire(t, 3)
 	w.reset(nil, lose(1))
-	first := buckettest.Put(t, b, "object", []byte("first"), upstream.PutOptions{IfAbsent: true})
+	first := backendtest.Put(t, b, "object", []byte("first"), upstream.PutOptions{IfAbsent: true})
 	w.reset(nil, lose(1))
-	buckettest.Put(t, b, "object", []byte("second"), upstream.PutOptions{IfMatch: first.ETag})
+	backendtest.Put(t, b, "object", []byte("second"), upstream.PutOptions{IfMatch: first.ETag})
 	w.reset(func(n int, r *http.Request) (*http.Response, error) {
 		if n == 0 {
 			return nil, errBroken
@@ -206,7 +206,7 @@ func TestPlainServices(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			first := buckettest.Put(t, b, "object", []byte("first"), upstream.PutOptions{IfAbsent: true})
+			first := backendtest.Put(t, b, "object", []byte("first"), upstream.PutOptions{IfAbsent: true})
 			refused = 0
 			for _, o := range []upstream.PutOptions{{IfAbsent: true, Meta: map[string]string{"late": "yes"}}, {IfMatch: "other"}} {
 				if _, err := b.Put(t.Context(), "object", strings.NewReader("x"), 1, o); !errors.Is(err, upstream.ErrExists) {
@@ -214,11 +214,11 @@ func TestPlainServices(t *testing.T) {
 				}
 			}
 			for _, size := range []int64{17 << 20, -1} { // a stream, and parts
-				if _, err := b.Put(t.Context(), fmt.Sprint("long", size), buckettest.Stream(bytes.NewReader(make([]byte, 17<<20))), size, upstream.PutOptions{IfAbsent: true}); err != nil {
+				if _, err := b.Put(t.Context(), fmt.Sprint("long", size), backendtest.Stream(bytes.NewReader(make([]byte, 17<<20))), size, upstream.PutOptions{IfAbsent: true}); err != nil {
 					t.Error(err)
 				}
 			}
-			buckettest.Put(t, b, "object", []byte("second"), upstream.PutOptions{IfMatch: first.ETag})
+			backendtest.Put(t, b, "object", []byte("second"), upstream.PutOptions{IfMatch: first.ETag})
 			if refused > 0 || !regexp.MustCompile(tt.keeps).MatchString(last) {
 				t.Errorf("%d more requests were refused, and the last one was %s", refused, last)
 			}
@@ -230,7 +230,7 @@ func TestPlainServices(t *testing.T) {
 func TestNoRetry(t *testing.T) {
 	b, w := openWire(t, 3)
 	w.reset(nil, lose(1))
-	_, err := b.Put(t.Context(), "stream", buckettest.Stream(strings.NewReader("data")), 4, upstream.PutOptions{})
+	_, err := b.Put(t.Context(), "stream", backendtest.Stream(strings.NewReader("data")), 4, upstream.PutOptions{})
 	if !errors.Is(err, upstream.ErrUnavailable) || w.count() != 1 {
 		t.Errorf("stream: %v after %d requests", err, w.count())
 	}
@@ -249,8 +249,8 @@ func TestNoRetry(t *testing.T) {
 func TestCompleteLost(t *testing.T) {
 	b, w := openWire(t, 3)
 	start := func(name string) (string, []upstream.Part) {
-		id := buckettest.Start(t, b, name)
-		return id, []upstream.Part{buckettest.Part(t, b, name, id, 1, buckettest.Bytes(5<<20)), buckettest.Part(t, b, name, id, 2, []byte("end"))}
+		id := backendtest.Start(t, b, name)
+		return id, []upstream.Part{backendtest.Part(t, b, name, id, 1, backendtest.Bytes(5<<20)), backendtest.Part(t, b, name, id, 2, []byte("end"))}
 	}
 	for _, o := range []upstream.PutOptions{{}, {IfAbsent: true}} {
 		name := fmt.Sprint("object", o.IfAbsent)
@@ -264,7 +264,7 @@ func TestCompleteLost(t *testing.T) {
 	}
 	// An object of another writer does not count as success.
 	id, parts := start("other")
-	buckettest.Put(t, b, "other", []byte("x"), upstream.PutOptions{})
+	backendtest.Put(t, b, "other", []byte("x"), upstream.PutOptions{})
 	w.reset(func(n int, r *http.Request) (*http.Response, error) {
 		if n == 0 {
 			return nil, errBroken
@@ -279,7 +279,7 @@ func TestCompleteLost(t *testing.T) {
 // A broken download continues where it stopped. If that is impossible, there is an error, because the
 // object would look shorter.
 func TestCutBody(t *testing.T) {
-	data := buckettest.Bytes(1 << 20)
+	data := backendtest.Bytes(1 << 20)
 	cut := func(times, size int) func(int, *http.Response) (*http.Response, error) {
 		return func(n int, r *http.Response) (*http.Response, error) {
 			if n < times {
@@ -289,21 +289,21 @@ func TestCutBody(t *testing.T) {
 		}
 	}
 	b, w := openWire(t, 4)
-	buckettest.Put(t, b, "object", data, upstream.PutOptions{})
+	backendtest.Put(t, b, "object", data, upstream.PutOptions{})
 	w.reset(nil, cut(3, 100_000))
-	if got, _ := buckettest.Get(t, b, "object", 10, -1); !bytes.Equal(got, data[10:]) || w.count() != 4 {
+	if got, _ := backendtest.Get(t, b, "object", 10, -1); !bytes.Equal(got, data[10:]) || w.count() != 4 {
 		t.Errorf("%d bytes in %d requests", len(got), w.count())
 	}
 	w.reset(nil, cut(2, 100_000))
-	if got, _ := buckettest.Get(t, b, "object", -300_000, 250_000); !bytes.Equal(got, data[len(data)-300_000:len(data)-50_000]) {
+	if got, _ := backendtest.Get(t, b, "object", -300_000, 250_000); !bytes.Equal(got, data[len(data)-300_000:len(data)-50_000]) {
 		t.Errorf("got %d wrong bytes of a range", len(got))
 	}
 	w.reset(nil, cut(100, 100_000))
-	if got, _ := buckettest.Get(t, b, "object", 0, -1); !bytes.Equal(got, data) {
+	if got, _ := backendtest.Get(t, b, "object", 0, -1); !bytes.Equal(got, data) {
 		t.Errorf("got %d wrong bytes over a network that cuts every answer", len(got))
 	}
 	w.reset(nil, cut(100, 1000))
-	got, err := buckettest.GetError(t, b, "object", 0, -1)
+	got, err := backendtest.GetError(t, b, "object", 0, -1)
 	if !errors.Is(err, io.ErrUnexpectedEOF) || !errors.Is(err, upstream.ErrUnavailable) || len(got) != 5000 {
 		t.Errorf("%d bytes, %v, want 5000 and io.ErrUnexpectedEOF", len(got), err)
 	}
@@ -313,7 +313,7 @@ func TestCutBody(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	buckettest.Put(t, b, "object", buckettest.Bytes(1<<20+1), upstream.PutOptions{})
+	backendtest.Put(t, b, "object", backendtest.Bytes(1<<20+1), upstream.PutOptions{})
 	got, err = io.ReadAll(r)
 	if !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrExists) || !bytes.Equal(got, data[:100_000]) {
 		t.Errorf("%d bytes, %v, want ErrUnavailable", len(got), err)
@@ -348,8 +348,8 @@ func TestIdle(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, errHead := b.Head(t.Context(), "object")
-	_, errPut := b.Put(t.Context(), "object", bytes.NewReader(buckettest.Bytes(8<<20)), 8<<20, upstream.PutOptions{})
-	got, errGet := buckettest.GetError(t, b, "object", 0, -1)
+	_, errPut := b.Put(t.Context(), "object", bytes.NewReader(backendtest.Bytes(8<<20)), 8<<20, upstream.PutOptions{})
+	got, errGet := backendtest.GetError(t, b, "object", 0, -1)
 	for i, err := range []error{errHead, errPut, errGet} {
 		if !errors.Is(err, upstream.ErrUnavailable) {
 			t.Errorf("%d: got %v, want ErrUnavailable", i, err)
@@ -394,7 +394,7 @@ func TestSlowReader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	data := buckettest.Bytes(200_000)
+	data := backendtest.Bytes(200_000)
 	slow := readerFunc(func(p []byte) (int, error) {
 		time.Sleep(1200 * time.Millisecond)
 		return copy(p, data), nil
@@ -402,7 +402,7 @@ func TestSlowReader(t *testing.T) {
 	if _, err := b.Put(t.Context(), "object", io.LimitReader(io.MultiReader(io.LimitReader(slow, 10), bytes.NewReader(data)), 100_000), 100_000, upstream.PutOptions{}); err != nil {
 		t.Error(err)
 	}
-	buckettest.Put(t, b, "object", data, upstream.PutOptions{})
+	backendtest.Put(t, b, "object", data, upstream.PutOptions{})
 	r, _, err := b.Get(t.Context(), "object", 0, -1)
 	if err != nil {
 		t.Fatal(err)
@@ -414,8 +414,8 @@ func TestSlowReader(t *testing.T) {
 	}
 	c.Limits.Set([]limit.Window{{To: 24 * time.Hour, Upload: 12 << 10, Download: 12 << 10}})
 	began := time.Now()
-	buckettest.Put(t, b, "object", data[:32<<10], upstream.PutOptions{})
-	if buckettest.Get(t, b, "object", 0, -1); time.Since(began) < 2*time.Second {
+	backendtest.Put(t, b, "object", data[:32<<10], upstream.PutOptions{})
+	if backendtest.Get(t, b, "object", 0, -1); time.Since(began) < 2*time.Second {
 		t.Error("the limit had no effect")
 	}
 }
@@ -441,13 +441,13 @@ func TestTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	data := buckettest.Bytes(1 << 20)
-	buckettest.Put(t, b, "object", data, upstream.PutOptions{})
-	if _, err := b.Put(t.Context(), "stream", buckettest.Stream(bytes.NewReader(data)), 1<<20, upstream.PutOptions{}); err != nil {
+	data := backendtest.Bytes(1 << 20)
+	backendtest.Put(t, b, "object", data, upstream.PutOptions{})
+	if _, err := b.Put(t.Context(), "stream", backendtest.Stream(bytes.NewReader(data)), 1<<20, upstream.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	for _, name := range []string{"object", "stream"} {
-		if got, _ := buckettest.Get(t, b, name, 0, -1); !bytes.Equal(got, data) {
+		if got, _ := backendtest.Get(t, b, name, 0, -1); !bytes.Equal(got, data) {
 			t.Errorf("%s: %d other bytes", name, len(got))
 		}
 	}
@@ -494,12 +494,12 @@ func TestLyingServer(t *testing.T) {
 		"beyond":        object(206, "Content-Range", "bytes 5-15/10"),
 	} {
 		w.reset(lie, nil)
-		if _, err := buckettest.GetError(t, b, "object", 5, 10); !errors.Is(err, upstream.ErrDamaged) {
+		if _, err := backendtest.GetError(t, b, "object", 5, 10); !errors.Is(err, upstream.ErrDamaged) {
 			t.Errorf("%s: got %v, want ErrDamaged", name, err)
 		}
 	}
 	w.reset(object(206, "Content-Range", "bytes 5-19/20"), nil) // the body has only ten bytes
-	if _, err := buckettest.GetError(t, b, "object", 5, 15); !errors.Is(err, io.ErrUnexpectedEOF) {
+	if _, err := backendtest.GetError(t, b, "object", 5, 15); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("short range: %v", err)
 	}
 }
@@ -517,7 +517,7 @@ func TestNoS3Server(t *testing.T) {
 		"part": func() error { _, err := b.PutPart(t.Context(), "a", "id", 1, body(), 1); return err },
 		"copy": func() error { _, err := b.Copy(t.Context(), "a", "b", upstream.PutOptions{}); return err },
 		"head": func() error { _, err := b.Head(t.Context(), "a"); return err },
-		"get":  func() error { _, err := buckettest.GetError(t, b, "a", 0, 1); return err },
+		"get":  func() error { _, err := backendtest.GetError(t, b, "a", 0, 1); return err },
 		"list": func() error { return b.List(t.Context(), "", "", func(upstream.Info) error { return nil }) },
 	} {
 		if err := call(); !errors.Is(err, upstream.ErrUnavailable) {
@@ -529,7 +529,7 @@ func TestNoS3Server(t *testing.T) {
 // An endless answer must not fill the memory.
 func TestEndlessAnswer(t *testing.T) {
 	b, w := openWire(t, -1)
-	id := buckettest.Start(t, b, "parts")
+	id := backendtest.Start(t, b, "parts")
 	const plenty = 64 << 20 // so long that the client must not read all of it
 	for name, call := range map[string]func() error{
 		"list":    func() error { return b.List(t.Context(), "", "", func(upstream.Info) error { return nil }) },
@@ -578,20 +578,20 @@ func (f *flip) Read(p []byte) (int, error) {
 // A changed bit must not be stored. Without TLS, only the checksum notices it.
 func TestFlippedOnTheWire(t *testing.T) {
 	b, w := openWire(t, -1)
-	id := buckettest.Start(t, b, "parts")
-	data := buckettest.Bytes(200_000)
+	id := backendtest.Start(t, b, "parts")
+	data := backendtest.Bytes(200_000)
 	w.reset(func(_ int, r *http.Request) (*http.Response, error) {
 		r.Body = &flip{r.Body, 100_000}
 		return nil, nil
 	}, nil)
 	_, errBytes := b.Put(t.Context(), "bytes", bytes.NewReader(data), 200_000, upstream.PutOptions{})
-	_, errStream := b.Put(t.Context(), "stream", buckettest.Stream(bytes.NewReader(data)), 200_000, upstream.PutOptions{})
+	_, errStream := b.Put(t.Context(), "stream", backendtest.Stream(bytes.NewReader(data)), 200_000, upstream.PutOptions{})
 	_, errPart := b.PutPart(t.Context(), "parts", id, 1, bytes.NewReader(data), 200_000)
 	if errBytes == nil || errStream == nil || errPart == nil {
 		t.Errorf("stored: %v, %v, %v", errBytes, errStream, errPart)
 	}
 	w.reset(nil, nil)
-	if names := buckettest.List(t, b, "", ""); len(names) != 0 {
+	if names := backendtest.List(t, b, "", ""); len(names) != 0 {
 		t.Errorf("stored: %q", names)
 	}
 }
@@ -708,8 +708,8 @@ func TestMetrics(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		buckettest.Put(t, b, "object", buckettest.Bytes(1000), upstream.PutOptions{})
-		buckettest.Get(t, b, "object", 0, -1)
+		backendtest.Put(t, b, "object", backendtest.Bytes(1000), upstream.PutOptions{})
+		backendtest.Get(t, b, "object", 0, -1)
 	}
 	families, err := reg.Gather()
 	if err != nil {

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testminio"
 	"coffer/upstream"
 )
@@ -18,13 +18,13 @@ func TestCopyInParts(t *testing.T) {
 	}
 	s.maxCopy = 5 << 20
 	data := bytes.Repeat([]byte("0123456789abcdef"), 11<<20/16)
-	buckettest.Put(t, s, "src", data, upstream.PutOptions{})
+	backendtest.Put(t, s, "src", data, upstream.PutOptions{})
 	for _, dst := range []string{"dst", "src"} {
 		info, err := s.Copy(t.Context(), dst, "src", upstream.PutOptions{Meta: map[string]string{"k": dst}})
 		if err != nil || info.Size != int64(len(data)) || info.Meta["k"] != dst {
 			t.Fatalf("%+v, %v", info, err)
 		}
-		if got, _ := buckettest.Get(t, s, dst, 0, -1); !bytes.Equal(got, data) {
+		if got, _ := backendtest.Get(t, s, dst, 0, -1); !bytes.Equal(got, data) {
 			t.Errorf("%s has %d other bytes", dst, len(got))
 		}
 	}

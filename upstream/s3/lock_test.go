@@ -10,7 +10,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testminio"
 	"coffer/upstream"
 	"coffer/upstream/s3"
@@ -41,22 +41,22 @@ func TestLock(t *testing.T) {
 	for _, mode := range []string{"governance", "compliance"} {
 		t.Run(mode, func(t *testing.T) {
 			b, thief, c := lockedBucket(t, mode)
-			data := buckettest.Bytes(100_000)
-			buckettest.Put(t, b, "repo/bytes", data, upstream.PutOptions{})
-			if _, err := b.Put(t.Context(), "repo/stream", buckettest.Stream(bytes.NewReader(data)), -1, upstream.PutOptions{}); err != nil {
+			data := backendtest.Bytes(100_000)
+			backendtest.Put(t, b, "repo/bytes", data, upstream.PutOptions{})
+			if _, err := b.Put(t.Context(), "repo/stream", backendtest.Stream(bytes.NewReader(data)), -1, upstream.PutOptions{}); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := b.Put(t.Context(), "repo/sized", buckettest.Stream(bytes.NewReader(data)), int64(len(data)), upstream.PutOptions{}); err != nil {
+			if _, err := b.Put(t.Context(), "repo/sized", backendtest.Stream(bytes.NewReader(data)), int64(len(data)), upstream.PutOptions{}); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := b.Copy(t.Context(), "repo/copy", "repo/bytes", upstream.PutOptions{}); err != nil {
 				t.Fatal(err)
 			}
-			long := buckettest.Bytes(17 << 20)
+			long := backendtest.Bytes(17 << 20)
 			if _, err := b.Put(t.Context(), "repo/parts", bytes.NewReader(long), -1, upstream.PutOptions{}); err != nil {
 				t.Fatal(err)
 			}
-			buckettest.Put(t, b, "s3/object", data, upstream.PutOptions{})
+			backendtest.Put(t, b, "s3/object", data, upstream.PutOptions{})
 			for _, name := range []string{"repo/bytes", "repo/stream", "repo/sized", "repo/copy", "repo/parts"} {
 				info, err := thief.StatObject(t.Context(), c.Bucket, c.Prefix+name, minio.StatObjectOptions{})
 				if err != nil {
@@ -109,7 +109,7 @@ func TestExtend(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	buckettest.Put(t, before, "repo/pack", buckettest.Bytes(100), upstream.PutOptions{})
+	backendtest.Put(t, before, "repo/pack", backendtest.Bytes(100), upstream.PutOptions{})
 	until := func() time.Time {
 		_, at, err := client.GetObjectRetention(t.Context(), c.Bucket, c.Prefix+"repo/pack", "")
 		if err != nil {

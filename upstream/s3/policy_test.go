@@ -12,7 +12,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testminio"
 	"coffer/upstream"
 	"coffer/upstream/s3"
@@ -69,16 +69,16 @@ func TestAppendOnlyPolicy(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	data := buckettest.Bytes(17 << 20)
-	buckettest.Put(t, b, "repo/pack", data[:1000], upstream.PutOptions{IfAbsent: true})
-	buckettest.Get(t, b, "repo/pack", 0, -1)
+	data := backendtest.Bytes(17 << 20)
+	backendtest.Put(t, b, "repo/pack", data[:1000], upstream.PutOptions{IfAbsent: true})
+	backendtest.Get(t, b, "repo/pack", 0, -1)
 	if _, err := b.Put(t.Context(), "repo/long", bytes.NewReader(data), -1, upstream.PutOptions{}); err != nil {
 		t.Error(err)
 	}
 	if done, err := b.Extend(t.Context(), "repo/pack", time.Time{}); err != nil || !done {
 		t.Errorf("extended: %t, %v", done, err)
 	}
-	if names := buckettest.List(t, b, "", ""); len(names) != 2 {
+	if names := backendtest.List(t, b, "", ""); len(names) != 2 {
 		t.Errorf("stored: %q", names)
 	}
 

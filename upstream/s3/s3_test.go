@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testminio"
 	"coffer/upstream"
 	"coffer/upstream/s3"
@@ -29,7 +29,7 @@ var minioNames = []string{
 
 func TestS3(t *testing.T) {
 	server := testminio.Start(t)
-	buckettest.RunObjectBackend(t, buckettest.Subject{
+	backendtest.RunObjectBackend(t, backendtest.Subject{
 		Open: func(t *testing.T) upstream.Backend {
 			b, err := s3.Open(t.Context(), s3Config(t, server))
 			if err != nil {

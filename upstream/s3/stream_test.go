@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testminio"
 	"coffer/upstream"
 	"coffer/upstream/s3"
@@ -55,13 +55,13 @@ func TestUnsignedChunks(t *testing.T) {
 				t.Fatal(err)
 			}
 			stream := func(name string) error {
-				body := buckettest.Stream(strings.NewReader("da#a"))
+				body := backendtest.Stream(strings.NewReader("da#a"))
 				_, err := b.Put(t.Context(), name, body, 4, upstream.PutOptions{})
 				return err
 			}
 
 			first := stream("first")
-			buckettest.Put(t, b, "small", []byte("x"), upstream.PutOptions{})
+			backendtest.Put(t, b, "small", []byte("x"), upstream.PutOptions{})
 			second := stream("second")
 			if err := stream("faulty"); !errors.Is(err, upstream.ErrUnavailable) {
 				t.Errorf("got %v, want ErrUnavailable", err)

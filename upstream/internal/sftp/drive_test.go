@@ -13,7 +13,7 @@ import (
 
 	pkgsftp "github.com/pkg/sftp"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/upstream"
 	"coffer/upstream/internal/sftp"
 )
@@ -98,17 +98,17 @@ func TestCloudDrive(t *testing.T) {
 	}
 	folders := len(d.created)
 	for _, name := range []string{"repo/packs/00/twice", "repo/packs/00/once", "repo/packs/01/new"} {
-		buckettest.Put(t, b, name, []byte("x"), upstream.PutOptions{})
+		backendtest.Put(t, b, name, []byte("x"), upstream.PutOptions{})
 	}
 	d.mu.Lock()
 	d.twins["/repo/packs/00/twice="] = true
 	d.hidden["new="] = true
 	d.mu.Unlock()
 
-	if names := buckettest.List(t, b, "", ""); len(names) != 2 {
+	if names := backendtest.List(t, b, "", ""); len(names) != 2 {
 		t.Errorf("listed %q, want each name once", names)
 	}
-	if got, _ := buckettest.Get(t, b, "repo/packs/01/new", 0, -1); string(got) != "x" {
+	if got, _ := backendtest.Get(t, b, "repo/packs/01/new", 0, -1); string(got) != "x" {
 		t.Errorf("an object that is not listed yet contains %q", got)
 	}
 	if err := b.Delete(t.Context(), "repo/packs/00/twice"); err != nil {

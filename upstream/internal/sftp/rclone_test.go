@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testrclone"
 	"coffer/test/testssh"
 	"coffer/test/testuser"
@@ -45,7 +45,7 @@ func TestRcloneMemory(t *testing.T) { testrclone.Each(t, testRcloneMemory) }
 
 func testRcloneMemory(t *testing.T) {
 	var n atomic.Int32
-	buckettest.Run(t, buckettest.Subject{
+	backendtest.Run(t, backendtest.Subject{
 		Open: func(t *testing.T) upstream.Backend { return create(t, fmt.Sprintf("mem:bucket%d", n.Add(1))) }, Names: names,
 	})
 }
@@ -55,7 +55,7 @@ func TestRcloneWebDAV(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("RCLONE_CONFIG_DAV_URL", testrclone.ServeWebDAV(t, dir))
 	var n atomic.Int32
-	buckettest.Run(t, buckettest.Subject{
+	backendtest.Run(t, backendtest.Subject{
 		Open: func(t *testing.T) upstream.Backend { return create(t, fmt.Sprintf("dav:bucket%d", n.Add(1))) }, Names: names,
 	})
 }
@@ -66,7 +66,7 @@ func TestTwoMachines(t *testing.T) {
 	dir := t.TempDir()
 	one := create(t, "disk:"+dir)
 	for _, name := range []string{"replaced", "shortened", "deleted", "deleted twice"} {
-		buckettest.Put(t, one, name, []byte("old"), upstream.PutOptions{})
+		backendtest.Put(t, one, name, []byte("old"), upstream.PutOptions{})
 	}
 
 	// All machines run at the same time, so that the test waits only once for the listings to expire.
@@ -74,13 +74,13 @@ func TestTwoMachines(t *testing.T) {
 	for _, version := range testrclone.Versions(t) {
 		t.Setenv("PATH", version.Path)
 		other := open(t, "disk:"+dir)
-		buckettest.List(t, other, "", "")
+		backendtest.List(t, other, "", "")
 		others = append(others, other)
 	}
 
-	buckettest.Put(t, one, "replaced", []byte("longer"), upstream.PutOptions{})
-	buckettest.Put(t, one, "shortened", []byte("x"), upstream.PutOptions{})
-	buckettest.Put(t, one, "new", []byte("x"), upstream.PutOptions{})
+	backendtest.Put(t, one, "replaced", []byte("longer"), upstream.PutOptions{})
+	backendtest.Put(t, one, "shortened", []byte("x"), upstream.PutOptions{})
+	backendtest.Put(t, one, "new", []byte("x"), upstream.PutOptions{})
 	if err := errors.Join(one.Delete(t.Context(), "deleted"), one.Delete(t.Context(), "deleted twice")); err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func TestTwoMachines(t *testing.T) {
 
 	for _, other := range others {
 		testuser.Eventually(t, "the list has the changes", func() bool {
-			return slices.Equal(buckettest.List(t, other, "", ""), []string{"new", "replaced", "shortened"})
+			return slices.Equal(backendtest.List(t, other, "", ""), []string{"new", "replaced", "shortened"})
 		})
 	}
 }
@@ -123,7 +123,7 @@ func TestFoldersCreatedOnce(t *testing.T) { testrclone.Each(t, testFoldersCreate
 func testFoldersCreatedOnce(t *testing.T) {
 	dir := t.TempDir()
 	b := create(t, "disk:"+dir, "repo/packs/00", "repo/index")
-	buckettest.Put(t, b, "repo/packs/00/a", []byte("x"), upstream.PutOptions{})
+	backendtest.Put(t, b, "repo/packs/00/a", []byte("x"), upstream.PutOptions{})
 	if _, err := b.Put(t.Context(), "repo/packs/01/a", strings.NewReader("x"), 1, upstream.PutOptions{}); err == nil {
 		t.Error("an object was stored in a folder that Create did not make")
 	}
@@ -141,10 +141,10 @@ func testRcloneKilled(t *testing.T) {
 	if _, err := b.Put(t.Context(), "object", body, size, upstream.PutOptions{}); !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("got %v, want ErrUnavailable", err)
 	}
-	if names := buckettest.List(t, b, "", ""); len(names) != 0 {
+	if names := backendtest.List(t, b, "", ""); len(names) != 0 {
 		t.Errorf("half an object is visible: %q", names)
 	}
-	buckettest.Put(t, b, "object", []byte("x"), upstream.PutOptions{})
+	backendtest.Put(t, b, "object", []byte("x"), upstream.PutOptions{})
 }
 
 func TestRcloneErrors(t *testing.T) { testrclone.Each(t, testRcloneErrors) }

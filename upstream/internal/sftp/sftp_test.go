@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"coffer/internal/errhint"
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/testssh"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -55,7 +55,7 @@ func createBackend(t *testing.T, s *testssh.Server, dir string) *sftp.Backend {
 
 func TestContract(t *testing.T) {
 	server := startServer(t)
-	buckettest.Run(t, buckettest.Subject{
+	backendtest.Run(t, backendtest.Subject{
 		Open: func(t *testing.T) upstream.Backend {
 			return createBackend(t, server, filepath.Join(t.TempDir(), "a", "b"))
 		},
@@ -67,17 +67,17 @@ func TestContract(t *testing.T) {
 func TestSameLayoutAsFolder(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
 	remote := createBackend(t, server, dir)
-	buckettest.Put(t, remote, "repo/packs/7f/name", []byte("over the network"), upstream.PutOptions{})
+	backendtest.Put(t, remote, "repo/packs/7f/name", []byte("over the network"), upstream.PutOptions{})
 	local, err := folder.Open(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer local.Close()
-	if got, _ := buckettest.Get(t, local, "repo/packs/7f/name", 0, -1); string(got) != "over the network" {
+	if got, _ := backendtest.Get(t, local, "repo/packs/7f/name", 0, -1); string(got) != "over the network" {
 		t.Errorf("the folder contains %q", got)
 	}
-	buckettest.Put(t, local, "local", []byte("plugged in"), upstream.PutOptions{})
-	if got, _ := buckettest.Get(t, remote, "local", 0, -1); string(got) != "plugged in" {
+	backendtest.Put(t, local, "local", []byte("plugged in"), upstream.PutOptions{})
+	if got, _ := backendtest.Get(t, remote, "local", 0, -1); string(got) != "plugged in" {
 		t.Errorf("the server returns %q", got)
 	}
 }
@@ -100,8 +100,8 @@ func (k *killer) Read(p []byte) (int, error) {
 func TestServerKilled(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
 	b := createBackend(t, server, dir)
-	buckettest.Put(t, b, "before", []byte("x"), upstream.PutOptions{})
-	data := buckettest.Bytes(20 << 20)
+	backendtest.Put(t, b, "before", []byte("x"), upstream.PutOptions{})
+	data := backendtest.Bytes(20 << 20)
 	_, err := b.Put(t.Context(), "object", &killer{bytes.NewReader(data), server.Kill, 0}, int64(len(data)), upstream.PutOptions{})
 	if !errors.Is(err, upstream.ErrUnavailable) {
 		t.Errorf("writing: got %v, want ErrUnavailable", err)
@@ -110,11 +110,11 @@ func TestServerKilled(t *testing.T) {
 		t.Errorf("without a server: got %v, want ErrUnavailable", err)
 	}
 	server.Restart()
-	if names := buckettest.List(t, b, "", ""); len(names) != 1 {
+	if names := backendtest.List(t, b, "", ""); len(names) != 1 {
 		t.Errorf("after the restart: %q, want only the object from before", names)
 	}
-	buckettest.Put(t, b, "object", data, upstream.PutOptions{})
-	if got, _ := buckettest.Get(t, b, "object", 0, -1); !bytes.Equal(got, data) {
+	backendtest.Put(t, b, "object", data, upstream.PutOptions{})
+	if got, _ := backendtest.Get(t, b, "object", 0, -1); !bytes.Equal(got, data) {
 		t.Errorf("read %d wrong bytes", len(got))
 	}
 }
@@ -141,13 +141,13 @@ func TestNotMounted(t *testing.T) {
 	if err := errors.Join(os.Remove(dir), os.Rename(away, dir)); err != nil {
 		t.Fatal(err)
 	}
-	buckettest.Put(t, b, "new/object", []byte("x"), upstream.PutOptions{})
+	backendtest.Put(t, b, "new/object", []byte("x"), upstream.PutOptions{})
 }
 
 // The folder is a copy without hidden files. It works like the original.
 func TestCopyWithoutHiddenFiles(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
-	buckettest.Put(t, createBackend(t, server, dir), "coffer.json", []byte("x"), upstream.PutOptions{})
+	backendtest.Put(t, createBackend(t, server, dir), "coffer.json", []byte("x"), upstream.PutOptions{})
 	if err := os.RemoveAll(filepath.Join(dir, ".coffer")); err != nil {
 		t.Fatal(err)
 	}
@@ -155,7 +155,7 @@ func TestCopyWithoutHiddenFiles(t *testing.T) {
 	if err := b.Open(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	buckettest.Put(t, b, "new/object", []byte("x"), upstream.PutOptions{})
+	backendtest.Put(t, b, "new/object", []byte("x"), upstream.PutOptions{})
 }
 
 // A failed login asks nothing, is not repeated, and says what to type.
@@ -213,8 +213,8 @@ func TestSilentServer(t *testing.T) {
 // A read continues after the server was killed and has restarted.
 func TestReadContinues(t *testing.T) {
 	server, dir := startServer(t), t.TempDir()
-	data := buckettest.Bytes(10 << 20)
-	buckettest.Put(t, createBackend(t, server, dir), "object", data, upstream.PutOptions{})
+	data := backendtest.Bytes(10 << 20)
+	backendtest.Put(t, createBackend(t, server, dir), "object", data, upstream.PutOptions{})
 	b := closed(t, sftp.Config{Connect: sftp.SSH("", server.Address, nil), Path: dir, Retry: upstream.RetryPolicy{Retries: upstream.DefaultRetries}})
 	r, _, err := b.Get(t.Context(), "object", 0, -1)
 	if err != nil {
@@ -258,17 +258,17 @@ func TestFullDisk(t *testing.T) {
 	if err := b.Create(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	buckettest.Put(t, b, "profile", nil, upstream.PutOptions{Reserve: true}) // creates the reserve
+	backendtest.Put(t, b, "profile", nil, upstream.PutOptions{Reserve: true}) // creates the reserve
 	stored := 0
 	for ; err == nil && stored < 20; stored++ {
-		_, err = b.Put(t.Context(), fmt.Sprintf("pack-%d", stored), bytes.NewReader(buckettest.Bytes(2<<20)), 2<<20, upstream.PutOptions{})
+		_, err = b.Put(t.Context(), fmt.Sprintf("pack-%d", stored), bytes.NewReader(backendtest.Bytes(2<<20)), 2<<20, upstream.PutOptions{})
 	}
 	if !errors.Is(err, upstream.ErrFull) || stored < 5 {
 		t.Fatalf("after %d packs: got %v, want ErrFull", stored, err)
 	}
-	tombstone := buckettest.Bytes(3 << 20)
-	buckettest.Put(t, b, "tombstone", tombstone, upstream.PutOptions{Reserve: true})
-	if got, _ := buckettest.Get(t, b, "tombstone", 0, -1); !bytes.Equal(got, tombstone) {
+	tombstone := backendtest.Bytes(3 << 20)
+	backendtest.Put(t, b, "tombstone", tombstone, upstream.PutOptions{Reserve: true})
+	if got, _ := backendtest.Get(t, b, "tombstone", 0, -1); !bytes.Equal(got, tombstone) {
 		t.Error("the tombstone is damaged")
 	}
 	if err := errors.Join(b.Close(), cmd.Wait()); err != nil {

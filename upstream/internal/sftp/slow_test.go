@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"coffer/internal/limit"
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/upstream"
 	"coffer/upstream/internal/sftp"
 )
@@ -52,13 +52,13 @@ func TestSlowLine(t *testing.T) {
 		go line.send(t.Context())
 		return line, nil
 	}})
-	pack := buckettest.Bytes(4 << 20)
+	pack := backendtest.Bytes(4 << 20)
 	for _, name := range []string{"a", "b", "c"} {
 		go b.Put(ctx, name, bytes.NewReader(pack), -1, upstream.PutOptions{})
 	}
 	time.Sleep(3 * time.Second)
 	began := time.Now()
-	buckettest.Put(t, b, "letter", buckettest.Bytes(10_000), upstream.PutOptions{})
+	backendtest.Put(t, b, "letter", backendtest.Bytes(10_000), upstream.PutOptions{})
 	took := time.Since(began)
 	t.Log(took)
 	if took > 15*time.Second {

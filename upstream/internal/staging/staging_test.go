@@ -17,7 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"coffer/test/buckettest"
+	"coffer/test/backendtest"
 	"coffer/test/faulty"
 	"coffer/test/testrclone"
 	"coffer/test/testssh"
@@ -81,7 +81,7 @@ var names = []string{"a", "b/c", "A", "..", "a b", strings.Repeat("x", 300)}
 
 func TestContractOverSSH(t *testing.T) {
 	create := startSSH(t)
-	buckettest.RunObjectBackend(t, buckettest.Subject{
+	backendtest.RunObjectBackend(t, backendtest.Subject{
 		Open:  func(t *testing.T) upstream.Backend { return create(t, t.TempDir()) },
 		Names: names,
 	})
@@ -94,7 +94,7 @@ func TestContractOverRclone(t *testing.T) {
 			connect := sftp.Rclone("disk:"+t.TempDir(), nil)
 			return create(t, sftp.Config{Connect: connect, Path: "/", Drive: true, Folders: []string{"endpoint"}})
 		}
-		buckettest.RunObjectBackend(t, buckettest.Subject{Open: open, Names: names})
+		backendtest.RunObjectBackend(t, backendtest.Subject{Open: open, Names: names})
 	})
 }
 
@@ -126,14 +126,14 @@ func TestEmptyFoldersAreRemoved(t *testing.T) {
 func TestUploadSurvivesFailures(t *testing.T) {
 	target := faulty.New(newFolder(t))
 	dir := t.TempDir()
-	first, last := buckettest.Bytes(upstream.MinPart), buckettest.Bytes(100)
+	first, last := backendtest.Bytes(upstream.MinPart), backendtest.Bytes(100)
 
 	killed := open(t, target, dir)
-	id := buckettest.Start(t, killed, "big")
-	parts := []upstream.Part{buckettest.Part(t, killed, "big", id, 1, first)}
+	id := backendtest.Start(t, killed, "big")
+	parts := []upstream.Part{backendtest.Part(t, killed, "big", id, 1, first)}
 
 	s := open(t, target, dir)
-	parts = append(parts, buckettest.Part(t, s, "big", id, 2, last))
+	parts = append(parts, backendtest.Part(t, s, "big", id, 2, last))
 	target.Add(faulty.Fault{Op: faulty.Put, Err: upstream.ErrUnavailable})
 	_, err := s.CompleteMultipart(t.Context(), "big", id, parts, upstream.PutOptions{})
 	if !errors.Is(err, upstream.ErrUnavailable) {
@@ -143,7 +143,7 @@ func TestUploadSurvivesFailures(t *testing.T) {
 	target.Reset()
 	_, err = s.CompleteMultipart(t.Context(), "big", id, parts, upstream.PutOptions{})
 	must(t, err)
-	if got, _ := buckettest.Get(t, target, "big", 0, -1); !bytes.Equal(got, slices.Concat(first, last)) {
+	if got, _ := backendtest.Get(t, target, "big", 0, -1); !bytes.Equal(got, slices.Concat(first, last)) {
 		t.Errorf("the target has %d other bytes", len(got))
 	}
 	if left := files(t, dir, id); len(left) > 0 {
@@ -161,8 +161,8 @@ func TestLeftoversOfKillsAreRemoved(t *testing.T) {
 	b := sftp.New(settings)
 	must(t, b.Create(t.Context()))
 	killed := staging.New(b, local)
-	id := buckettest.Start(t, killed, "big")
-	buckettest.Part(t, killed, "big", id, 1, []byte("part"))
+	id := backendtest.Start(t, killed, "big")
+	backendtest.Part(t, killed, "big", id, 1, []byte("part"))
 	must(t, killed.Close())
 
 	leftovers := []string{
@@ -180,7 +180,7 @@ func TestLeftoversOfKillsAreRemoved(t *testing.T) {
 
 	s := open(t, sftp.New(settings), local)
 	must(t, s.ListMultipart(t.Context(), "", func(upstream.Upload) error { return nil }))
-	buckettest.Put(t, s, "s3/new", []byte("x"), upstream.PutOptions{})
+	backendtest.Put(t, s, "s3/new", []byte("x"), upstream.PutOptions{})
 	for _, file := range leftovers {
 		if _, err := os.Stat(file); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("%s is left: %v", file, err)
@@ -191,13 +191,13 @@ func TestLeftoversOfKillsAreRemoved(t *testing.T) {
 // The index of the endpoint is on the same disk, and stops the process if the disk is full.
 func TestPartDoesNotFillLocalDisk(t *testing.T) {
 	s := open(t, newFolder(t), t.TempDir())
-	id := buckettest.Start(t, s, "big")
+	id := backendtest.Start(t, s, "big")
 
 	_, err := s.PutPart(t.Context(), "big", id, 1, strings.NewReader(""), 1<<60)
 	if !errors.Is(err, syscall.ENOSPC) || errors.Is(err, upstream.ErrFull) {
 		t.Errorf("a part that is larger than the local disk: %v", err)
 	}
-	buckettest.Part(t, s, "big", id, 1, []byte("small"))
+	backendtest.Part(t, s, "big", id, 1, []byte("small"))
 }
 
 // lateDrive shows an object only some minutes after it was written.
@@ -246,11 +246,11 @@ func TestDriveThatListsLate(t *testing.T) {
 		ctx, dir := t.Context(), t.TempDir()
 		drive := &lateDrive{Backend: newFolder(t), written: make(map[string]time.Time)}
 		for _, name := range []string{"deleted", "lost"} {
-			buckettest.Put(t, staging.New(drive, dir), name, []byte("x"), upstream.PutOptions{})
+			backendtest.Put(t, staging.New(drive, dir), name, []byte("x"), upstream.PutOptions{})
 		}
 
 		s := open(t, drive, dir)
-		_, errGet := buckettest.GetError(t, s, "deleted", 0, -1)
+		_, errGet := backendtest.GetError(t, s, "deleted", 0, -1)
 		_, errHead := s.Head(ctx, "deleted")
 		_, errCopy := s.Copy(ctx, "copy", "deleted", upstream.PutOptions{})
 		for _, err := range []error{errGet, errHead, errCopy, s.Delete(ctx, "deleted")} {
@@ -271,7 +271,7 @@ func TestDriveThatListsLate(t *testing.T) {
 			t.Errorf("an object that the drive has lost: %v", err)
 		}
 
-		buckettest.Put(t, s, "new", []byte("x"), upstream.PutOptions{})
+		backendtest.Put(t, s, "new", []byte("x"), upstream.PutOptions{})
 		if records := files(t, dir, "recent/"); len(records) != 1 {
 			t.Errorf("records of recent writes: %q, want one", records)
 		}

@@ -1,5 +1,5 @@
-// Package testbucket is a backend in memory for tests that make many requests.
-package testbucket
+// Package testbackend is a backend in memory for tests that make many requests.
+package testbackend
 
 import (
 	"bytes"

@@ -1,5 +1,5 @@
-// Package buckettest tests the contract of upstream.Backend. Every backend runs this suite.
-package buckettest
+// Package backendtest tests the contract of upstream.Backend. Every backend runs this suite.
+package backendtest
 
 import (
 	"bytes"
