@@ -284,7 +284,7 @@ func TestHardwareWay(t *testing.T) {
 	}
 	c := config() // a crash after the first key
 	c.lib = pkcs11.New(module)
-	if err := c.withKeys(func(s *session, made []pkcs11.ObjectHandle) error { return s.p.DestroyObject(s.h, made[1]) }); err != nil {
+	if err := c.withKeys(func(s *session, made []pkcs11.ObjectHandle) error { return s.lib.DestroyObject(s.handle, made[1]) }); err != nil {
 		t.Fatal(err)
 	}
 	if err := Provision(c); err != nil {

@@ -121,8 +121,8 @@ func TestVectors(t *testing.T) {
 	}
 	k := unhex("159749d750713afe245d2d39ccfaae8381c53ce92d098a9375ee70739c7ac0bf")
 	tok, r := open(t, provisioned(t)()), &wrappedKey{public: times(t, k, base)}
-	s := tok.s
-	h, err := s.p.CreateObject(s.h, append(accountKey(), attr(pkcs11.CKA_EC_PARAMS, oidP256), attr(pkcs11.CKA_VALUE, k)))
+	s := tok.session
+	h, err := s.lib.CreateObject(s.handle, append(accountKey(), attr(pkcs11.CKA_EC_PARAMS, oidP256), attr(pkcs11.CKA_VALUE, k)))
 	if err != nil {
 		t.Fatal(err)
 	}

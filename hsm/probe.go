@@ -84,11 +84,11 @@ func (s *session) attack(r *wrappedKey) (found error) {
 
 	// With CKA_DECRYPT, the wrapping key could decrypt wrapped keys.
 	for _, a := range (attributes{attr(pkcs11.CKA_DECRYPT, true), extractable, attr(pkcs11.CKA_SENSITIVE, false)}) {
-		err = s.p.SetAttributeValue(s.h, s.wrapKey, attributes{a})
+		err = s.lib.SetAttributeValue(s.handle, s.wrapKey, attributes{a})
 		refuses(fmt.Sprintf("change attribute 0x%x of the wrapping key", a.Type), err)
 	}
-	_, err = s.p.CopyObject(s.h, s.wrapKey, attributes{attr(pkcs11.CKA_TOKEN, false)})
+	_, err = s.lib.CopyObject(s.handle, s.wrapKey, attributes{attr(pkcs11.CKA_TOKEN, false)})
 	refuses("copy the wrapping key", err)
-	refuses("decrypt with the wrapping key", s.p.DecryptInit(s.h, mechanism(pkcs11.CKM_AES_ECB, nil), s.wrapKey))
+	refuses("decrypt with the wrapping key", s.lib.DecryptInit(s.handle, mechanism(pkcs11.CKM_AES_ECB, nil), s.wrapKey))
 	return found
 }

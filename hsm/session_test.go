@@ -22,7 +22,7 @@ func TestConcurrentRecycle(t *testing.T) {
 	tok.succeeded = recycleAfter - 97
 	blob, public := newKey(t, tok, anna)
 	ctx := context.Background()
-	first := tok.s
+	first := tok.session
 	var wg sync.WaitGroup
 	for g := range 16 {
 		wg.Go(func() {
@@ -47,7 +47,7 @@ func TestConcurrentRecycle(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if tok.s == first {
+	if tok.session == first {
 		t.Error("the module was never reopened")
 	}
 }
@@ -94,12 +94,12 @@ func TestCloseWaits(t *testing.T) {
 func TestLost(t *testing.T) {
 	config := provisioned(t)
 	for name, harm := range map[string]func(*Token) error{
-		"sessions closed": func(t *Token) error { return t.c.lib.CloseAllSessions(t.s.slot) },
-		"logged out":      func(t *Token) error { return t.c.lib.Logout(t.s.h) },
-		"finalised":       func(t *Token) error { return t.c.lib.Finalize() },
-		"files removed":   func(t *Token) error { return os.RemoveAll(t.c.tokensDir()) },
+		"sessions closed": func(t *Token) error { return t.config.lib.CloseAllSessions(t.session.slot) },
+		"logged out":      func(t *Token) error { return t.config.lib.Logout(t.session.handle) },
+		"finalised":       func(t *Token) error { return t.config.lib.Finalize() },
+		"files removed":   func(t *Token) error { return os.RemoveAll(t.config.tokensDir()) },
 		"files emptied": func(t *Token) error {
-			return filepath.WalkDir(t.c.tokensDir(), func(p string, d os.DirEntry, err error) error {
+			return filepath.WalkDir(t.config.tokensDir(), func(p string, d os.DirEntry, err error) error {
 				if err != nil || d.IsDir() || filepath.Ext(p) != ".object" {
 					return err
 				}
@@ -138,7 +138,7 @@ func TestUnavailable(t *testing.T) {
 	tok := open(t, c)
 	blob, _ := newKey(t, tok, anna)
 	away := c.Durable + ".away"
-	if err := errors.Join(os.Rename(c.Durable, away), tok.c.lib.Finalize()); err != nil {
+	if err := errors.Join(os.Rename(c.Durable, away), tok.config.lib.Finalize()); err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
@@ -146,7 +146,7 @@ func TestUnavailable(t *testing.T) {
 			t.Errorf("token away: %v, want %v", err, ErrUnavailable)
 		}
 	}
-	if err := errors.Join(os.Rename(away, c.Durable), tok.c.lib.Initialize()); err != nil { // as if closing the module had failed
+	if err := errors.Join(os.Rename(away, c.Durable), tok.config.lib.Initialize()); err != nil { // as if closing the module had failed
 		t.Fatal(err)
 	}
 	if _, err := tok.Evaluate(context.Background(), anna, blob, blinded); err != nil {
@@ -186,7 +186,7 @@ func TestWatch(t *testing.T) {
 	close(hang)
 	newKey(t, tok, anna)
 
-	if err := errors.Join(os.Remove(tok.c.Durable), tok.c.lib.Finalize()); err != nil {
+	if err := errors.Join(os.Remove(tok.config.Durable), tok.config.lib.Finalize()); err != nil {
 		t.Fatal(err)
 	}
 	if err := tok.Watch(t.Context(), sample); !errors.Is(err, ErrUnavailable) {
@@ -231,9 +231,9 @@ func (b busy) Done() <-chan struct{} {
 // TestOtherCodes checks that the package reopens a token that reports its own error code.
 func TestOtherCodes(t *testing.T) {
 	tok := open(t, provisioned(t)())
-	first := tok.s
+	first := tok.session
 	err := tok.do(t.Context(), func(*session) error {
-		if tok.s == first {
+		if tok.session == first {
 			return fmt.Errorf("connection lost: %w", pkcs11.Error(pkcs11.CKR_VENDOR_DEFINED+1))
 		}
 		return nil
@@ -252,15 +252,15 @@ func TestPINRefused(t *testing.T) {
 		t.Errorf("wrong PIN: %v, want %v", err, ErrPIN)
 	}
 	tok := open(t, config())
-	tok.c.PIN = NewPIN() // as if the PIN of the token had changed
-	if err := tok.c.lib.Finalize(); err != nil {
+	tok.config.PIN = NewPIN() // as if the PIN of the token had changed
+	if err := tok.config.lib.Finalize(); err != nil {
 		t.Fatal(err)
 	}
 	for range 2 {
 		if _, _, err := tok.NewKey(context.Background(), anna); !errors.Is(err, ErrPIN) {
 			t.Errorf("PIN changed: %v, want %v", err, ErrPIN)
 		}
-		tok.c.PIN = config().PIN // a second login would succeed
+		tok.config.PIN = config().PIN // a second login would succeed
 	}
 }
 
@@ -312,7 +312,7 @@ func TestWeakKeysRefused(t *testing.T) {
 			} else {
 				as = weak(as)
 			}
-			h, err := s.p.GenerateKey(s.h, mechanism(pkcs11.CKM_AES_KEY_GEN, nil), as)
+			h, err := s.lib.GenerateKey(s.handle, mechanism(pkcs11.CKM_AES_KEY_GEN, nil), as)
 			if err != nil {
 				return err
 			}

@@ -139,7 +139,7 @@ func (s *session) checkAttributes(h pkcs11.ObjectHandle, want attributes) error 
 }
 
 func (s *session) attribute(h pkcs11.ObjectHandle, kind uint) ([]byte, error) {
-	as, err := s.p.GetAttributeValue(s.h, h, attributes{attr(kind, nil)})
+	as, err := s.lib.GetAttributeValue(s.handle, h, attributes{attr(kind, nil)})
 	if err != nil {
 		return nil, err
 	}

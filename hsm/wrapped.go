@@ -25,8 +25,8 @@ func (r *wrappedKey) bytes() []byte { return slices.Concat(r.public[:], r.mac[:]
 func (s *session) bind(owner []byte, r *wrappedKey) (mac [32]byte, err error) {
 	head := binary.BigEndian.AppendUint32([]byte("coffer hsm 1 blob"), uint32(len(owner)))
 	var out []byte
-	if err = s.p.SignInit(s.h, mechanism(pkcs11.CKM_SHA256_HMAC, nil), s.macKey); err == nil {
-		out, err = s.p.Sign(s.h, slices.Concat(head, owner, r.public[:], r.wrapped))
+	if err = s.lib.SignInit(s.handle, mechanism(pkcs11.CKM_SHA256_HMAC, nil), s.macKey); err == nil {
+		out, err = s.lib.Sign(s.handle, slices.Concat(head, owner, r.public[:], r.wrapped))
 	}
 	if err != nil {
 		return mac, fmt.Errorf("hsm: making a MAC: %w", err)
