@@ -26,26 +26,17 @@ func (l *Log) Propose(ctx context.Context, command []byte) error {
 	if len(command) == 0 || len(command) > MaxCommand {
 		return fmt.Errorf("command of %d bytes, want 1 to %d", len(command), MaxCommand)
 	}
+
 	key := string(command)
-	l.mu.Lock()
-	p := l.waiting[key]
-	if p == nil {
-		p = &proposal{applied: make(chan struct{})}
-		l.waiting[key] = p
-	}
-	p.callers++
-	l.mu.Unlock()
-	defer func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if p.callers--; p.callers == 0 && l.waiting[key] == p {
-			delete(l.waiting, key)
-		}
-	}()
+	p := l.addCaller(key)
+	defer l.removeCaller(key, p)
+
 	for {
-		if l.raft.State() == raft.Leader { // other members give their commands to the leader in a [reply]
+		// Other members give their commands to the leader in a reply.
+		if l.raft.State() == raft.Leader {
 			l.order(l.due())
 		}
+
 		select {
 		case <-p.applied:
 			return nil
@@ -53,8 +44,32 @@ func (l *Log) Propose(ctx context.Context, command []byte) error {
 			return ctx.Err()
 		case <-l.Done():
 			return l.Err()
-		case <-time.After(l.config.Heartbeat / 10): // this member may have won an election
+		case <-time.After(l.config.Heartbeat / 10):
+			// This member may have won an election meanwhile.
 		}
+	}
+}
+
+// addCaller returns the proposal for a command, and creates it for the first caller.
+func (l *Log) addCaller(command string) *proposal {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p := l.waiting[command]
+	if p == nil {
+		p = &proposal{applied: make(chan struct{})}
+		l.waiting[command] = p
+	}
+	p.callers++
+	return p
+}
+
+// removeCaller drops a proposal when its last caller has left.
+func (l *Log) removeCaller(command string, p *proposal) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	p.callers--
+	if p.callers == 0 && l.waiting[command] == p {
+		delete(l.waiting, command)
 	}
 }
 
@@ -66,10 +81,12 @@ func (l *Log) apply(commands [][]byte, index uint64) {
 			l.raft.Apply(nil, 0)
 		}
 	})
+
 	if err := l.config.Apply(commands); err != nil {
 		l.cancel(fmt.Errorf("applying entry %d: %w", index, err))
 		return
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, c := range commands {
@@ -87,7 +104,8 @@ func (l *Log) due() (commands [][]byte) {
 	now := time.Now()
 	for command, p := range l.waiting {
 		if len(commands) < maxEntries && now.Sub(p.sent) > resendAfter {
-			commands, p.sent = append(commands, []byte(command)), now
+			commands = append(commands, []byte(command))
+			p.sent = now
 		}
 	}
 	return commands

@@ -80,51 +80,74 @@ func memberID(key [32]byte) raft.ServerID { return raft.ServerID(hex.EncodeToStr
 
 // Start opens or creates the log, and takes part in the group. Give it the requests of other members with
 // [Log.ServeHTTP].
-func Start(c Config) (*Log, error) {
-	c.Heartbeat = cmp.Or(c.Heartbeat, 3*time.Second)
-	l := &Log{config: c, waiting: make(map[string]*proposal), started: make(chan struct{})}
+func Start(config Config) (*Log, error) {
+	config.Heartbeat = cmp.Or(config.Heartbeat, 3*time.Second)
+	l := &Log{config: config, waiting: make(map[string]*proposal), started: make(chan struct{})}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
+
 	var err error
-	if l.store, err = openStore(l); err != nil {
+	l.store, err = openStore(l)
+	if err != nil {
 		return nil, fmt.Errorf("opening the log: %w", err)
 	}
 	if err := l.startRaft(); err != nil {
 		l.store.file.Close()
 		return nil, fmt.Errorf("starting the log: %w", err)
 	}
+
 	close(l.started)
 	return l, nil
 }
 
 func (l *Log) startRaft() (err error) {
-	conf, heartbeat := raft.DefaultConfig(), l.config.Heartbeat
-	conf.LocalID = memberID(sha256.Sum256(l.config.Certificate.Leaf.RawSubjectPublicKeyInfo))
-	conf.HeartbeatTimeout, conf.ElectionTimeout, conf.LeaderLeaseTimeout = heartbeat, heartbeat, heartbeat
-	conf.CommitTimeout = 50 * time.Millisecond // how often an idle leader asks the others for commands
-	conf.MaxAppendEntries = maxEntries
-	conf.BatchApplyCh = true
-	conf.SnapshotThreshold = 1 << 62 // never
-	conf.NoSnapshotRestoreOnStart = true
-	conf.NoLegacyTelemetry = true
-	lines := rate.NewLimiter(rate.Every(time.Hour), 20) // raft would report a dead member every second
-	conf.Logger = hclog.New(&hclog.LoggerOptions{
-		Output: zap.NewStdLog(l.config.Log.Named("raft")).Writer(), Level: hclog.Warn, DisableTime: true,
-		Exclude: func(hclog.Level, string, ...any) bool { return !lines.Allow() },
-	})
-
-	l.transport = newTransport(l, conf.LocalID)
-	if len(l.store.entries) == 0 { // all members begin with the same entry, which names them
-		var group raft.Configuration
-		for _, m := range l.config.Members {
-			group.Servers = append(group.Servers, raft.Server{ID: memberID(m), Address: raft.ServerAddress(memberID(m))})
-		}
-		first := &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(group)}
-		if err := l.store.StoreLog(first); err != nil {
+	config := l.raftConfig()
+	l.transport = newTransport(l, config.LocalID)
+	if len(l.store.entries) == 0 {
+		if err := l.store.StoreLog(firstEntry(l.config.Members)); err != nil {
 			return err
 		}
 	}
-	l.raft, err = raft.NewRaft(conf, consumer{l}, l.store, l.store, raft.NewDiscardSnapshotStore(), l.transport)
+
+	l.raft, err = raft.NewRaft(config, consumer{l}, l.store, l.store, raft.NewDiscardSnapshotStore(), l.transport)
 	return err
+}
+
+func (l *Log) raftConfig() *raft.Config {
+	config := raft.DefaultConfig()
+	config.LocalID = memberID(sha256.Sum256(l.config.Certificate.Leaf.RawSubjectPublicKeyInfo))
+	config.HeartbeatTimeout = l.config.Heartbeat
+	config.ElectionTimeout = l.config.Heartbeat
+	config.LeaderLeaseTimeout = l.config.Heartbeat
+	config.MaxAppendEntries = maxEntries
+	config.BatchApplyCh = true
+	config.NoLegacyTelemetry = true
+
+	// An idle leader asks the others for commands this often.
+	config.CommitTimeout = 50 * time.Millisecond
+
+	// The log never has a snapshot.
+	config.SnapshotThreshold = 1 << 62
+	config.NoSnapshotRestoreOnStart = true
+
+	// Without a limit, raft would report a dead member every second.
+	warnings := rate.NewLimiter(rate.Every(time.Hour), 20)
+	config.Logger = hclog.New(&hclog.LoggerOptions{
+		Output:      zap.NewStdLog(l.config.Log.Named("raft")).Writer(),
+		Level:       hclog.Warn,
+		DisableTime: true,
+		Exclude:     func(hclog.Level, string, ...any) bool { return !warnings.Allow() },
+	})
+	return config
+}
+
+// firstEntry returns the entry with which all members begin. It names them.
+func firstEntry(members [][32]byte) *raft.Log {
+	var group raft.Configuration
+	for _, key := range members {
+		id := memberID(key)
+		group.Servers = append(group.Servers, raft.Server{ID: id, Address: raft.ServerAddress(id)})
+	}
+	return &raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(group)}
 }
 
 // Done returns a channel that is closed when the log has ended, by [Log.Close] or by an error.
@@ -138,6 +161,7 @@ func (l *Log) Close() error {
 	l.cancel(ErrClosed)
 	done := make(chan error, 1)
 	go func() { done <- errors.Join(l.raft.Shutdown().Error(), l.store.file.Close()) }()
+
 	select {
 	case err := <-done:
 		return err
@@ -171,12 +195,14 @@ type consumer struct{ log *Log }
 // ApplyBatch implements [raft.BatchingFSM].
 func (c consumer) ApplyBatch(entries []*raft.Log) []any {
 	<-c.log.started
+
 	var commands [][]byte
 	for _, e := range entries {
 		if e.Type == raft.LogCommand && len(e.Data) > 0 {
 			commands = append(commands, e.Data)
 		}
 	}
+
 	if len(commands) > 0 && c.log.Err() == nil {
 		c.log.apply(commands, entries[len(entries)-1].Index)
 	}

@@ -54,22 +54,38 @@ const (
 
 // openStore reads the file, and removes an interrupted write from its end.
 func openStore(l *Log) (*store, error) {
-	if info, err := os.Stat(l.config.Path); err == nil && info.Size() >= MaxSize {
+	path := l.config.Path
+	if info, err := os.Stat(path); err == nil && info.Size() >= MaxSize {
 		return nil, ErrFull
 	}
-	f, err := os.OpenFile(l.config.Path, os.O_RDWR|os.O_CREATE|syscall.O_DSYNC, 0o600)
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|syscall.O_DSYNC, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	s := &store{log: l, file: f, values: make(map[string][]byte)}
-	err = s.replay()
-	if err == nil {
-		err = errors.Join(s.room(), f.Truncate(int64(s.size)), f.Sync(), durable.SyncDir(filepath.Dir(l.config.Path)))
+
+	s := &store{log: l, file: file, values: make(map[string][]byte)}
+	if err := s.replay(); err != nil {
+		file.Close()
+		return nil, err
 	}
+
+	err = errors.Join(s.checkRoom(), file.Truncate(int64(s.size)), file.Sync(), durable.SyncDir(filepath.Dir(path)))
 	if err != nil {
-		f.Close()
+		file.Close()
+		return nil, err
 	}
-	return s, err
+	return s, nil
+}
+
+// checkRoom returns the error of [Config.Room], or [ErrFull] if the log has reached [MaxSize].
+func (s *store) checkRoom() error {
+	if err := s.log.config.Room(); err != nil {
+		return err
+	}
+	if s.size >= MaxSize {
+		return ErrFull
+	}
+	return nil
 }
 
 // replay applies the changes in the file, up to the first one that is incomplete.
@@ -80,7 +96,8 @@ func (s *store) replay() error {
 		if err != nil || len(header) < headerSize {
 			return err
 		}
-		size, sum := binary.BigEndian.Uint32(header), binary.BigEndian.Uint32(header[4:])
+		size := binary.BigEndian.Uint32(header)
+		sum := binary.BigEndian.Uint32(header[4:])
 
 		// Each change comes from one message, or from as many commands. A larger size is damaged.
 		body, err := io.ReadAll(io.LimitReader(file, min(int64(size), 2*maxMessage)))
@@ -95,37 +112,49 @@ func (s *store) replay() error {
 	}
 }
 
-func (s *store) room() error {
-	if err := s.log.config.Room(); err != nil || s.size < MaxSize {
-		return err
-	}
-	return ErrFull
-}
-
 // write returns nil when the change is on the disk.
 func (s *store) write(c *change) error {
 	if err := s.log.Err(); err != nil {
 		return err
 	}
+
 	// A leader whose disk hangs would continue to send heartbeats (hashicorp/raft issue 503).
-	hangs := time.AfterFunc(hangTime, func() { s.log.cancel(fmt.Errorf("the disk has not finished a write in %v", hangTime)) })
-	defer hangs.Stop()
-	body, err := cbor.Marshal(c)
-	b := binary.BigEndian.AppendUint32(nil, uint32(len(body)))
-	b = append(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(body)), body...)
-	if s.size+len(b) > s.end { // grow ahead, because a sync is much faster if the size of the file stays the same
-		b = append(b, make([]byte, 256<<10)...)
-		s.end = s.size + len(b)
-	}
-	if err = errors.Join(err, s.room()); err == nil {
-		_, err = s.file.WriteAt(b, int64(s.size))
-	}
+	watchdog := time.AfterFunc(hangTime, func() {
+		s.log.cancel(fmt.Errorf("the disk has not finished a write in %v", hangTime))
+	})
+	defer watchdog.Stop()
+
+	body, err := s.appendToFile(c)
 	if err != nil {
 		s.log.cancel(err)
 		return err
 	}
 	s.apply(c, body)
 	return nil
+}
+
+// appendToFile writes a change with its header, and returns its encoding.
+func (s *store) appendToFile(c *change) (body []byte, err error) {
+	body, err = cbor.Marshal(c)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkRoom(); err != nil {
+		return nil, err
+	}
+
+	b := binary.BigEndian.AppendUint32(nil, uint32(len(body)))
+	b = binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(body))
+	b = append(b, body...)
+
+	// The file grows ahead, because a sync is much faster if its size stays the same.
+	if s.size+len(b) > s.end {
+		b = append(b, make([]byte, 256<<10)...)
+		s.end = s.size + len(b)
+	}
+
+	_, err = s.file.WriteAt(b, int64(s.size))
+	return body, err
 }
 
 // apply records the change at the end of the file. body is its encoding.
@@ -204,7 +233,8 @@ func (s *store) StoreLogs(entries []*raft.Log) error {
 // which names the members, and applied entries, because their effects cannot be undone.
 func (s *store) DeleteRange(from, to uint64) error {
 	last, _ := s.LastIndex()
-	if applied := max(1, s.log.raft.AppliedIndex()); from <= applied || to != last {
+	applied := max(1, s.log.raft.AppliedIndex())
+	if from <= applied || to != last {
 		return fmt.Errorf("refusing to replace entries %d to %d: entries up to %d are applied", from, to, applied)
 	}
 	return s.write(&change{Drop: to + 1 - from})

@@ -46,28 +46,45 @@ type peer struct {
 }
 
 func newTransport(l *Log, self raft.ServerID) *transport {
-	t := &transport{l, self, fmt.Sprintf("%s%x", Path, l.config.Group), make(map[raft.ServerID]peer), make(chan raft.RPC)}
+	t := &transport{
+		log:      l,
+		self:     self,
+		path:     fmt.Sprintf("%s%x", Path, l.config.Group),
+		peers:    make(map[raft.ServerID]peer),
+		requests: make(chan raft.RPC),
+	}
 	for _, key := range l.config.Members {
-		if memberID(key) == self {
-			continue
+		if id := memberID(key); id != self {
+			t.peers[id] = newPeer(key, l.config.Certificate)
 		}
-		config := &tls.Config{
-			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{l.config.Certificate},
-			CurvePreferences:   []tls.CurveID{tls.X25519MLKEM768}, // resists quantum computers
-			InsecureSkipVerify: true,                              // VerifyConnection compares the key instead
-			VerifyConnection: func(s tls.ConnectionState) error {
-				if peerID(&s) != memberID(key) {
-					return errors.New("another server has the address of this member")
-				}
-				return nil
-			},
-		}
-		t.peers[memberID(key)] = peer{key, make(chan struct{}, maxCalls), &http.Transport{
-			TLSClientConfig: config, TLSHandshakeTimeout: callTime, DisableCompression: true,
-			MaxIdleConnsPerHost: 4, MaxConnsPerHost: maxCalls, IdleConnTimeout: time.Minute,
-		}}
 	}
 	return t
+}
+
+// newPeer returns the member with this key. Its connections show the certificate own, and accept no other server.
+func newPeer(key [32]byte, own tls.Certificate) peer {
+	config := &tls.Config{
+		MinVersion:         tls.VersionTLS13,
+		Certificates:       []tls.Certificate{own},
+		CurvePreferences:   []tls.CurveID{tls.X25519MLKEM768}, // resists quantum computers
+		InsecureSkipVerify: true,                              // VerifyConnection compares the key instead
+		VerifyConnection: func(s tls.ConnectionState) error {
+			if peerID(&s) != memberID(key) {
+				return errors.New("another server has the address of this member")
+			}
+			return nil
+		},
+	}
+
+	connections := &http.Transport{
+		TLSClientConfig:     config,
+		TLSHandshakeTimeout: callTime,
+		DisableCompression:  true,
+		MaxIdleConnsPerHost: 4,
+		MaxConnsPerHost:     maxCalls,
+		IdleConnTimeout:     time.Minute,
+	}
+	return peer{key: key, calls: make(chan struct{}, maxCalls), Transport: connections}
 }
 
 // peerID returns the id of the other side's key, or "".
@@ -81,80 +98,113 @@ func peerID(s *tls.ConnectionState) raft.ServerID {
 // ServeHTTP answers the other members. The TLS server must request a client certificate.
 func (l *Log) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	answer, err := l.transport.answer(r)
-	if err = cmp.Or(l.Err(), err); err != nil { // after a failed write, the answer may promise too much
+
+	// After a failed write, the answer may promise too much.
+	if stopped := l.Err(); stopped != nil {
+		err = stopped
+	}
+	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
 	cbor.NewEncoder(w).Encode(answer)
 }
 
+// answer checks the message of another member, and returns the reply of raft.
 func (t *transport) answer(r *http.Request) (*reply, error) {
 	sender := peerID(r.TLS)
-	p, member := t.peers[sender]
-	if !member || r.URL.Path != t.path {
+	member, isMember := t.peers[sender]
+	if !isMember || r.URL.Path != t.path {
 		return nil, errors.New("the member has another log")
 	}
+
 	select {
-	case p.calls <- struct{}{}:
-		defer func() { <-p.calls }()
+	case member.calls <- struct{}{}:
+		defer func() { <-member.calls }()
 	default:
 		return nil, errors.New("too many messages at once")
 	}
+
 	var m message
 	if err := decoder.NewDecoder(io.LimitReader(r.Body, maxMessage)).Decode(&m); err != nil {
 		return nil, err
 	}
-	q, err := m.admit(sender)
-	if err = cmp.Or(t.log.Err(), err); err != nil {
+	if err := t.log.Err(); err != nil {
 		return nil, err
 	}
-	answers := make(chan raft.RPCResponse, 1)
+	request, err := m.admit(sender)
+	if err != nil {
+		return nil, err
+	}
+	return t.deliver(request)
+}
+
+// deliver passes a request to raft, and waits for its response. A leader also gets the commands of this member.
+func (t *transport) deliver(request raft.WithRPCHeader) (*reply, error) {
+	responses := make(chan raft.RPCResponse, 1)
 	select {
-	case t.requests <- raft.RPC{Command: q, RespChan: answers}:
+	case t.requests <- raft.RPC{Command: request, RespChan: responses}:
 	case <-t.log.Done():
 		return nil, t.log.Err()
 	}
-	a := <-answers
-	answer := new(reply)
-	answer.Raft, err = cbor.Marshal(a.Response)
-	if appended, ok := a.Response.(*raft.AppendEntriesResponse); ok && appended.Success {
+	result := <-responses
+
+	encoded, err := cbor.Marshal(result.Response)
+	answer := &reply{Raft: encoded}
+	if appended, ok := result.Response.(*raft.AppendEntriesResponse); ok && appended.Success {
 		answer.Commands = t.log.due()
 	}
-	return answer, cmp.Or(a.Error, err)
+	return answer, cmp.Or(result.Error, err)
 }
 
 // ask sends a message, and decodes the response of raft. term is the term in the response, which raft would adopt.
 func (t *transport) ask(to raft.ServerID, m *message, response any, term *uint64) error {
-	ctx, cancel := context.WithTimeout(t.log.ctx, callTime)
-	defer cancel()
-	body, err := cbor.Marshal(m)
-	if err = cmp.Or(t.log.Err(), err); err != nil {
+	if err := t.log.Err(); err != nil {
 		return err
 	}
-	p := t.peers[to]
-	url := "https://" + t.log.config.Address(p.key) + t.path
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	request, err := cbor.Marshal(m)
 	if err != nil {
 		return err
 	}
-	resp, err := p.RoundTrip(r)
+	body, err := t.post(t.peers[to], request)
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close()
-	if body, err = io.ReadAll(io.LimitReader(resp.Body, maxMessage)); resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("the member refuses: %.100q", body)
-	}
+
 	var answer reply
-	if err = cmp.Or(err, decoder.Unmarshal(body, &answer)); err == nil {
-		err = decoder.Unmarshal(answer.Raft, response)
-	}
-	if err != nil {
+	if err := decoder.Unmarshal(body, &answer); err != nil {
 		return err
 	}
+	if err := decoder.Unmarshal(answer.Raft, response); err != nil {
+		return err
+	}
+
 	<-t.log.started
 	t.log.order(answer.Commands)
 	return checkTerm(*term)
+}
+
+// post sends an encoded message to a member, and returns the encoded reply.
+func (t *transport) post(to peer, encoded []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(t.log.ctx, callTime)
+	defer cancel()
+
+	url := "https://" + t.log.config.Address(to.key) + t.path
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(encoded))
+	if err != nil {
+		return nil, err
+	}
+	response, err := to.RoundTrip(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxMessage))
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("the member refuses: %.100q", body)
+	}
+	return body, err
 }
 
 func (t *transport) AppendEntries(
@@ -205,6 +255,8 @@ func (t *transport) InstallSnapshot(
 	return errors.ErrUnsupported
 }
 
-func (t *transport) TimeoutNow(raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRequest, *raft.TimeoutNowResponse) error {
+func (t *transport) TimeoutNow(
+	raft.ServerID, raft.ServerAddress, *raft.TimeoutNowRequest, *raft.TimeoutNowResponse,
+) error {
 	return errors.ErrUnsupported
 }
