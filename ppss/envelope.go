@@ -27,25 +27,28 @@ const (
 // sealEnvelope encrypts the backup key under a secret and binds it to the header and to all shares of the secret.
 func sealEnvelope(secret, key [32]byte, header []byte, shares []Share, nonce [12]byte) []byte {
 	commit := commitment(secret, header, shares)
-	env := append(make([]byte, 0, EnvelopeSize), envelopeVersion)
-	env = append(env, commit[:]...)
-	env = append(env, nonce[:]...)
-	ad := append(env[:nonceAt:nonceAt], header...)
-	return newGCM(secret, header).Seal(env, nonce[:], key[:], ad)
+	envelope := append(make([]byte, 0, EnvelopeSize), envelopeVersion)
+	envelope = append(envelope, commit[:]...)
+	envelope = append(envelope, nonce[:]...)
+
+	additional := append(envelope[:nonceAt:nonceAt], header...)
+	return newGCM(secret, header).Seal(envelope, nonce[:], key[:], additional)
 }
 
 // openEnvelope returns the backup key. It fails with [ErrSecret] if the commitment does not match, and with
 // [ErrEnvelope] if the rest of the envelope was changed.
-func openEnvelope(secret [32]byte, header []byte, shares []Share, env []byte) (key [32]byte, err error) {
-	if len(env) != EnvelopeSize || env[0] != envelopeVersion {
+func openEnvelope(secret [32]byte, header []byte, shares []Share, envelope []byte) (key [32]byte, err error) {
+	if len(envelope) != EnvelopeSize || envelope[0] != envelopeVersion {
 		return key, ErrEnvelope
 	}
+
 	commit := commitment(secret, header, shares)
-	if subtle.ConstantTimeCompare(commit[:], env[1:nonceAt]) != 1 {
+	if subtle.ConstantTimeCompare(commit[:], envelope[1:nonceAt]) != 1 {
 		return key, ErrSecret
 	}
-	ad := append(env[:nonceAt:nonceAt], header...)
-	plain, err := newGCM(secret, header).Open(nil, env[nonceAt:sealedAt], env[sealedAt:], ad)
+
+	additional := append(envelope[:nonceAt:nonceAt], header...)
+	plain, err := newGCM(secret, header).Open(nil, envelope[nonceAt:sealedAt], envelope[sealedAt:], additional)
 	if err != nil {
 		return key, fmt.Errorf("%w: %w", ErrEnvelope, err)
 	}
@@ -62,14 +65,16 @@ func commitment(secret [32]byte, header []byte, shares []Share) [32]byte {
 	return derive(secret, labelCommit, fields...)
 }
 
+// newGCM returns the cipher of the envelope. Its calls fail only for a key of another size.
 func newGCM(secret [32]byte, header []byte) cipher.AEAD {
-	k := derive(secret, labelEncrypt, header)
-	block, err := aes.NewCipher(k[:])
-	if err == nil {
-		var aead cipher.AEAD
-		if aead, err = cipher.NewGCM(block); err == nil {
-			return aead
-		}
+	key := derive(secret, labelEncrypt, header)
+	block, err := aes.NewCipher(key[:])
+	if err != nil {
+		panic("ppss: internal error: " + err.Error())
 	}
-	panic("ppss: internal error: " + err.Error())
+	aead, err := cipher.NewGCM(block)
+	if err != nil {
+		panic("ppss: internal error: " + err.Error())
+	}
+	return aead
 }

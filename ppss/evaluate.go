@@ -19,7 +19,8 @@ func CheckPoint(p [33]byte) error {
 
 // GenerateKey makes an OPRF key in software, for tests. Servers make their keys in an HSM.
 func GenerateKey() (key [32]byte, public [33]byte) {
-	rand.Read(key[1:]) // the first byte is 0, so the key is below the order of P-256
+	// The first byte is 0, so the key is below the order of P-256.
+	rand.Read(key[1:])
 	public, err := Evaluate(key, [33]byte(nistec.NewP256Point().SetGenerator().BytesCompressed()))
 	if err != nil {
 		panic("ppss: internal error: " + err.Error())
@@ -32,12 +33,14 @@ func Evaluate(key [32]byte, blinded [33]byte) (evaluated [33]byte, err error) {
 	if err := CheckPoint(blinded); err != nil {
 		return evaluated, err
 	}
-	p, err := nistec.NewP256Point().SetBytes(blinded[:])
-	if err == nil {
-		p, err = p.ScalarMult(p, key[:])
-	}
+
+	point, err := nistec.NewP256Point().SetBytes(blinded[:])
 	if err != nil {
 		return evaluated, err
 	}
-	return [33]byte(p.BytesCompressed()), nil
+	product, err := point.ScalarMult(point, key[:])
+	if err != nil {
+		return evaluated, err
+	}
+	return [33]byte(product.BytesCompressed()), nil
 }

@@ -30,7 +30,9 @@ const (
 // derive is HKDF-SHA-256. It needs no salt, because the input is uniformly random.
 func derive(secret [32]byte, label string, fields ...[]byte) [32]byte {
 	out, err := hkdf.Key(sha256.New, secret[:], nil, string(frame(label, fields...)), 32)
-	if err != nil { // only for more than 255 blocks, or a short key in FIPS mode
+
+	// This fails only for more than 255 blocks, or for a short key in FIPS mode.
+	if err != nil {
 		panic("ppss: internal error: " + err.Error())
 	}
 	return [32]byte(out)

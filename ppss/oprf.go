@@ -50,12 +50,14 @@ func blind(input []byte, r group.Scalar) (*Blinded, error) {
 	if len(input) > maxInput {
 		return nil, fmt.Errorf("ppss: blinding: input of %d bytes, at most %d", len(input), maxInput)
 	}
+
 	// circl keeps the slice, so copy it.
 	in := append([]byte(nil), input...)
 	data, req, err := oprf.NewClient(oprf.SuiteP256).DeterministicBlind([][]byte{in}, []oprf.Blind{r})
 	if err != nil {
 		return nil, fmt.Errorf("ppss: blinding: %w", err)
 	}
+
 	b := &Blinded{data: data}
 	e, err := req.Elements[0].MarshalBinaryCompress()
 	if err != nil {
@@ -76,6 +78,7 @@ func (b *Blinded) Finalize(evaluated [33]byte) (rho [32]byte, err error) {
 	if err := p.UnmarshalBinary(evaluated[:]); err != nil {
 		return rho, fmt.Errorf("%w: %w", ErrPoint, err)
 	}
+
 	out, err := oprf.NewClient(oprf.SuiteP256).Finalize(b.data, &oprf.Evaluation{Elements: []oprf.Evaluated{p}})
 	if err != nil {
 		return rho, fmt.Errorf("ppss: finalizing: %w", err)

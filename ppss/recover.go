@@ -26,21 +26,21 @@ func Deal(header, epoch []byte, key [32]byte, t int, nodes []Node) (*Dealt, erro
 	if 2*t <= len(nodes) {
 		return nil, fmt.Errorf("ppss: %d of %d nodes are not a majority", t, len(nodes))
 	}
+
 	var secret [32]byte
-	var nonce [12]byte
 	rand.Read(secret[:])
-	rand.Read(nonce[:])
 	shares, err := Split(secret, len(nodes), t)
 	if err != nil {
 		return nil, err
 	}
-	d := &Dealt{
-		Envelope: sealEnvelope(secret, key, header, shares, nonce),
+
+	var nonce [12]byte
+	rand.Read(nonce[:])
+	dealt := &Dealt{Envelope: sealEnvelope(secret, key, header, shares, nonce)}
+	for i, node := range nodes {
+		dealt.Masked = append(dealt.Masked, XOR(shares[i].Y, Mask(node.Rho, node.ID, epoch)))
 	}
-	for i, n := range nodes {
-		d.Masked = append(d.Masked, XOR(shares[i].Y, Mask(n.Rho, n.ID, epoch)))
-	}
-	return d, nil
+	return dealt, nil
 }
 
 // Answer is the answer of one node to a recovery.
@@ -61,19 +61,25 @@ func Recover(header, epoch, envelope []byte, n, t int, answers []Answer) (key [3
 	if t < 1 || 2*t <= n || n > MaxNodes {
 		return key, fmt.Errorf("ppss: recovering with %d of %d nodes", t, n)
 	}
+
 	shares := make([]Share, len(answers))
 	for i, a := range answers {
-		if a.Index < 0 || a.Index >= n || slices.ContainsFunc(answers[:i], func(b Answer) bool { return b.Index == a.Index }) {
+		isRepeated := slices.ContainsFunc(answers[:i], func(earlier Answer) bool { return earlier.Index == a.Index })
+		if a.Index < 0 || a.Index >= n || isRepeated {
 			return key, fmt.Errorf("ppss: recovering: node %d does not exist, or has two answers", a.Index)
 		}
 		shares[i] = Share{X: byte(a.Index + 1), Y: XOR(a.Masked, Mask(a.Rho, a.ID, epoch))}
 	}
+
+	// Each bit pattern names a subset of the shares. Try all subsets with t shares.
 	for set := range 1 << len(shares) {
 		some := subset(shares, set)
 		if len(some) != t {
 			continue
 		}
-		key, err := openEnvelope(interpolate(some, 0), header, extend(some, n), envelope)
+
+		secret := interpolate(some, 0)
+		key, err := openEnvelope(secret, header, extend(some, n), envelope)
 		if !errors.Is(err, ErrSecret) {
 			return key, err
 		}

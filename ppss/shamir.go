@@ -16,13 +16,16 @@ type Share struct {
 // [MaxNodes].
 func Split(secret [32]byte, n, t int) ([]Share, error) {
 	if t < 1 || t > n || n > MaxNodes {
-		return nil, fmt.Errorf("ppss: splitting: %d of %d nodes is not a valid threshold, at most %d nodes", t, n, MaxNodes)
+		return nil, fmt.Errorf("ppss: splitting: %d of %d nodes is not a valid threshold, at most %d nodes",
+			t, n, MaxNodes)
 	}
+
 	coeffs := make([][32]byte, t)
 	coeffs[0] = secret
 	for i := 1; i < t; i++ {
 		rand.Read(coeffs[i][:])
 	}
+
 	shares := make([]Share, n)
 	for i := range shares {
 		shares[i] = evalPoly(coeffs, byte(i+1))
@@ -44,17 +47,20 @@ func evalPoly(coeffs [][32]byte, x byte) Share {
 // interpolate returns the values at x of the polynomials through shares, whose X must differ. At 0, this is the secret.
 // If a share is wrong, so is the result; opening the envelope shows that.
 func interpolate(shares []Share, x byte) (y [32]byte) {
-	for i, s := range shares {
-		num, den := byte(1), byte(1)
-		for j, o := range shares {
+	for i, share := range shares {
+		// This is Lagrange's formula. In GF(2^8), subtraction is XOR.
+		numerator := byte(1)
+		denominator := byte(1)
+		for j, other := range shares {
 			if i != j {
-				num = gfMul(num, o.X^x)
-				den = gfMul(den, o.X^s.X)
+				numerator = gfMul(numerator, other.X^x)
+				denominator = gfMul(denominator, other.X^share.X)
 			}
 		}
-		c := gfMul(num, gfInv(den))
+
+		weight := gfMul(numerator, gfInv(denominator))
 		for k := range y {
-			y[k] ^= gfMul(c, s.Y[k])
+			y[k] ^= gfMul(weight, share.Y[k])
 		}
 	}
 	return y
@@ -63,19 +69,22 @@ func interpolate(shares []Share, x byte) (y [32]byte) {
 // gfMul multiplies in GF(2^8) modulo x^8+x^4+x^3+x+1. It uses no table and no branch, because their
 // time could reveal the secret.
 func gfMul(a, b byte) byte {
-	var p byte
+	var product byte
 	for range 8 {
-		p ^= a & -(b & 1)
-		a = a<<1 ^ 0x1b&-(a>>7)
+		// Negation turns a bit into a mask: 0 stays 0, and 1 becomes 0xff.
+		product ^= a & -(b & 1)
+		a = (a << 1) ^ (0x1b & -(a >> 7))
 		b >>= 1
 	}
-	return p
+	return product
 }
 
 // gfInv returns a^254, the inverse of a, and 0 for 0.
 func gfInv(a byte) byte {
 	r := byte(1)
-	for range 7 { // 254 = 2+4+8+16+32+64+128
+
+	// The exponent 254 is 2+4+8+16+32+64+128.
+	for range 7 {
 		a = gfMul(a, a)
 		r = gfMul(r, a)
 	}

@@ -29,7 +29,8 @@ var DefaultArgon = Argon{Time: 3, Memory: 64 << 10, Threads: 4}
 // client's memory.
 func (a Argon) Check() error {
 	if a.Time < 1 || a.Time > 64 || a.Memory < 64 || a.Memory > 2<<20 || a.Threads < 1 || a.Threads > 16 {
-		return fmt.Errorf("ppss: Argon2id with time %d, memory %d KiB, threads %d is out of range", a.Time, a.Memory, a.Threads)
+		return fmt.Errorf("ppss: Argon2id with time %d, memory %d KiB, threads %d is out of range",
+			a.Time, a.Memory, a.Threads)
 	}
 	return nil
 }
@@ -44,6 +45,7 @@ func Stretch(password string, salt, vault, account []byte, a Argon) (pwh [32]byt
 	if len(salt) < 16 || len(salt) > 64 {
 		return pwh, fmt.Errorf("ppss: stretching: salt of %d bytes, want 16 to 64", len(salt))
 	}
+
 	p, err := Normalize(password)
 	if err != nil {
 		return pwh, err
@@ -59,11 +61,15 @@ func Normalize(password string) (string, error) {
 	if len(password) == 0 || len(password) > maxPassword {
 		return "", fmt.Errorf("%w: %d bytes, want 1 to %d", ErrPassword, len(password), maxPassword)
 	}
-	if !utf8.ValidString(password) { // invalid bytes would all become U+FFFD
+
+	// Invalid bytes would all become U+FFFD.
+	if !utf8.ValidString(password) {
 		return "", fmt.Errorf("%w: it is not UTF-8", ErrPassword)
 	}
+
 	p, err := precis.OpaqueString.String(norm.NFKC.String(password))
-	if err != nil { // the error must not reveal a character of the password
+	if err != nil {
+		// The error must not reveal a character of the password.
 		return "", fmt.Errorf("%w: it contains a character that is not allowed", ErrPassword)
 	}
 	return p, nil
