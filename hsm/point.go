@@ -30,6 +30,7 @@ func parseECPoint(b []byte) (*nistec.P256Point, error) {
 	if len(raw) != 65 {
 		return nil, fmt.Errorf("hsm: public key of %d bytes, want 65", len(raw))
 	}
+
 	p, err := nistec.NewP256Point().SetBytes(raw)
 	if err != nil {
 		return nil, fmt.Errorf("hsm: public key: %w", err)
@@ -46,30 +47,33 @@ type multiplier func(p *nistec.P256Point) ([]byte, error)
 // right one is the point whose sum with the public key has the x coordinate x(k·(b+G)). If neither fits, the error is
 // errFault.
 func multiply(x multiplier, public, b *nistec.P256Point) (*nistec.P256Point, error) {
+	// If b is G or -G, b+G may be the point at infinity, which tokens refuse. But then the result is known.
 	raw := b.Bytes()
-	if bytes.Equal(raw[1:33], generator[1:33]) { // b is G or -G: then b+G may be the point at infinity, which tokens refuse
-		if bytes.Equal(raw, generator) {
-			return public, nil
-		}
+	if bytes.Equal(raw, generator) {
+		return public, nil
+	}
+	if bytes.Equal(raw[1:33], generator[1:33]) {
 		return negate(public)
 	}
-	x1, err := x(b)
+
+	productX, err := x(b)
 	if err != nil {
 		return nil, err
 	}
 	g := nistec.NewP256Point().SetGenerator()
-	x2, err := x(nistec.NewP256Point().Add(b, g))
+	wantSumX, err := x(nistec.NewP256Point().Add(b, g))
 	if err != nil {
 		return nil, err
 	}
+
 	for _, sign := range []byte{2, 3} {
-		p, err := nistec.NewP256Point().SetBytes(append([]byte{sign}, x1...))
+		candidate, err := nistec.NewP256Point().SetBytes(append([]byte{sign}, productX...))
 		if err != nil {
 			return nil, errFault
 		}
-		sum, err := nistec.NewP256Point().Add(p, public).BytesX()
-		if err == nil && bytes.Equal(sum, x2) {
-			return p, nil
+		sumX, err := nistec.NewP256Point().Add(candidate, public).BytesX()
+		if err == nil && bytes.Equal(sumX, wantSumX) {
+			return candidate, nil
 		}
 	}
 	return nil, errFault

@@ -37,18 +37,24 @@ func mechanism(kind uint, param any) []*pkcs11.Mechanism {
 // uses returns attributes that allow only the given uses of a key. They deny every other use by name, because SoftHSM
 // allows each use that a template leaves out.
 func uses(class uint, allowed ...uint) attributes {
-	all := []uint{pkcs11.CKA_ENCRYPT, pkcs11.CKA_DECRYPT, pkcs11.CKA_SIGN, pkcs11.CKA_VERIFY, pkcs11.CKA_WRAP, pkcs11.CKA_UNWRAP, pkcs11.CKA_DERIVE}
-	if class == pkcs11.CKO_PRIVATE_KEY {
+	var all []uint
+	switch class {
+	case pkcs11.CKO_PRIVATE_KEY:
 		all = []uint{pkcs11.CKA_DECRYPT, pkcs11.CKA_SIGN, pkcs11.CKA_SIGN_RECOVER, pkcs11.CKA_UNWRAP, pkcs11.CKA_DERIVE}
-	}
-	if class == pkcs11.CKO_PUBLIC_KEY {
+	case pkcs11.CKO_PUBLIC_KEY:
 		all = []uint{pkcs11.CKA_ENCRYPT, pkcs11.CKA_VERIFY, pkcs11.CKA_VERIFY_RECOVER, pkcs11.CKA_WRAP}
+	default:
+		all = []uint{
+			pkcs11.CKA_ENCRYPT, pkcs11.CKA_DECRYPT, pkcs11.CKA_SIGN, pkcs11.CKA_VERIFY,
+			pkcs11.CKA_WRAP, pkcs11.CKA_UNWRAP, pkcs11.CKA_DERIVE,
+		}
 	}
-	var as attributes
+
+	var template attributes
 	for _, use := range all {
-		as = append(as, attr(use, slices.Contains(allowed, use)))
+		template = append(template, attr(use, slices.Contains(allowed, use)))
 	}
-	return as
+	return template
 }
 
 // tokenKey is the template of a secret key of 32 bytes that cannot leave the
@@ -107,6 +113,7 @@ func nested(kind uint, as attributes) (a *pkcs11.Attribute, free func()) {
 	for i, in := range as {
 		entries[i] = C.attribute{_type: C.ulong(in.Type), value: C.CBytes(in.Value), size: C.ulong(len(in.Value))}
 	}
+
 	free = func() {
 		for _, e := range entries {
 			C.free(e.value)

@@ -28,26 +28,35 @@ func (c *Config) emptyCopy() error {
 	if strings.ContainsAny(c.copyDir(), "=#\r\n") {
 		return fmt.Errorf("hsm: SoftHSM cannot read the folder name %q in its configuration", c.copyDir())
 	}
+	if err := c.recreateCopyDir(); err != nil {
+		return fmt.Errorf("hsm: preparing the copy of the token: %w", err)
+	}
+	return nil
+}
+
+func (c *Config) recreateCopyDir() error {
+	if err := os.RemoveAll(c.copyDir()); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(c.tokensDir(), 0o700); err != nil {
+		return err
+	}
+
 	conf := filepath.Join(c.copyDir(), "softhsm2.conf")
 	text := "directories.tokendir = " + c.tokensDir() + "\n" +
 		"objectstore.backend = file\n" +
 		"log.level = ERROR\n" +
 		"slots.removable = false\n" +
 		"library.reset_on_fork = true\n"
-	err := os.RemoveAll(c.copyDir())
-	if err == nil {
-		err = os.MkdirAll(c.tokensDir(), 0o700)
+	if err := os.WriteFile(conf, []byte(text), 0o600); err != nil {
+		return err
 	}
-	if err == nil {
-		err = os.WriteFile(conf, []byte(text), 0o600)
+
+	// The variable is not set again, because C code may be reading the environment.
+	if os.Getenv(confVariable) == conf {
+		return nil
 	}
-	if err == nil && os.Getenv(confVariable) != conf { // do not set it again, because C code may be reading the environment
-		err = os.Setenv(confVariable, conf)
-	}
-	if err != nil {
-		return fmt.Errorf("hsm: preparing the copy of the token: %w", err)
-	}
-	return nil
+	return os.Setenv(confVariable, conf)
 }
 
 // fillCopy replaces the copy by the durable files. It fails if they are damaged.
@@ -57,6 +66,7 @@ func (c *Config) fillCopy() error {
 		return fmt.Errorf("hsm: opening the token %s: %w", c.Durable, err)
 	}
 	defer files.Close()
+
 	if err := c.emptyCopy(); err != nil {
 		return err
 	}

@@ -18,34 +18,39 @@ type wrappedKey struct {
 
 const wrappedAt = 33 + 32
 
-func (r *wrappedKey) bytes() []byte { return slices.Concat(r.public[:], r.mac[:], r.wrapped) }
+func (k *wrappedKey) bytes() []byte { return slices.Concat(k.public[:], k.mac[:], k.wrapped) }
 
-// bind returns the MAC of r for owner. Without it, an attacker who can write to the server's disk could move a victim's
-// blob to an account of his own and guess there.
-func (s *session) bind(owner []byte, r *wrappedKey) (mac [32]byte, err error) {
-	head := binary.BigEndian.AppendUint32([]byte("coffer hsm 1 blob"), uint32(len(owner)))
-	var out []byte
-	if err = s.lib.SignInit(s.handle, mechanism(pkcs11.CKM_SHA256_HMAC, nil), s.macKey); err == nil {
-		out, err = s.lib.Sign(s.handle, slices.Concat(head, owner, r.public[:], r.wrapped))
+// bind returns the MAC of key for owner. Without it, an attacker who can write to the server's disk could move a
+// victim's blob to an account of his own and guess there.
+func (s *session) bind(owner []byte, key *wrappedKey) (mac [32]byte, err error) {
+	if err := s.lib.SignInit(s.handle, mechanism(pkcs11.CKM_SHA256_HMAC, nil), s.macKey); err != nil {
+		return mac, fmt.Errorf("hsm: making a MAC: %w", err)
 	}
+
+	head := binary.BigEndian.AppendUint32([]byte("coffer hsm 1 blob"), uint32(len(owner)))
+	signed, err := s.lib.Sign(s.handle, slices.Concat(head, owner, key.public[:], key.wrapped))
 	if err != nil {
 		return mac, fmt.Errorf("hsm: making a MAC: %w", err)
 	}
-	if len(out) != len(mac) {
-		return mac, fmt.Errorf("hsm: MAC of %d bytes", len(out))
+	if len(signed) != len(mac) {
+		return mac, fmt.Errorf("hsm: MAC of %d bytes", len(signed))
 	}
-	return [32]byte(out), nil
+	return [32]byte(signed), nil
 }
 
 // verify reads a blob. It returns [ErrBlob] unless this token made the blob for owner.
-func (s *session) verify(owner, b []byte) (*wrappedKey, error) {
-	if len(b) < wrappedAt {
+func (s *session) verify(owner, blob []byte) (*wrappedKey, error) {
+	if len(blob) < wrappedAt {
 		return nil, ErrBlob
 	}
-	r := &wrappedKey{[33]byte(b), [32]byte(b[33:]), b[wrappedAt:]}
-	mac, err := s.bind(owner, r)
-	if err == nil && !hmac.Equal(mac[:], r.mac[:]) {
-		err = ErrBlob
+	key := &wrappedKey{public: [33]byte(blob), mac: [32]byte(blob[33:]), wrapped: blob[wrappedAt:]}
+
+	want, err := s.bind(owner, key)
+	if err != nil {
+		return nil, err
 	}
-	return r, err
+	if !hmac.Equal(want[:], key.mac[:]) {
+		return nil, ErrBlob
+	}
+	return key, nil
 }

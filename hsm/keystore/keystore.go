@@ -164,30 +164,42 @@ func (s Settings) create(dir string, i identity) (*Store, error) {
 		return nil, err
 	}
 
-	i.Blob, _, err = token.NewKey(context.Background(), identityOwner)
+	certificate, err := s.completeIdentity(token, &i)
 	if err != nil {
 		return nil, errors.Join(err, token.Close())
-	}
-	certificate, err := deriveCertificate(token, i.Blob)
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("deriving the TLS key: %w", err), token.Close())
-	}
-	i.ID = keyHash(certificate)
-	i.InTPM = s.TPM != ""
-
-	// Each derivation is blinded differently, so a second one shows that the token multiplies correctly.
-	if _, err := i.certificate(token); err != nil {
-		return nil, errors.Join(err, token.Close())
-	}
-	if s.Module != "" && !s.Wrap {
-		if err := checkDestroy(token); err != nil {
-			return nil, errors.Join(fmt.Errorf("%w: %w", hsm.ErrProbe, err), token.Close())
-		}
 	}
 	if err := i.write(dir); err != nil {
 		return nil, errors.Join(err, token.Close())
 	}
 	return &Store{token, certificate, s.location(&i), i.Blob}, nil
+}
+
+// completeIdentity makes the key for TLS, records it in i, and tests the token.
+func (s Settings) completeIdentity(token Token, i *identity) (*tls.Certificate, error) {
+	blob, _, err := token.NewKey(context.Background(), identityOwner)
+	if err != nil {
+		return nil, err
+	}
+	certificate, err := deriveCertificate(token, blob)
+	if err != nil {
+		return nil, fmt.Errorf("deriving the TLS key: %w", err)
+	}
+	i.Blob = blob
+	i.ID = keyHash(certificate)
+	i.InTPM = s.TPM != ""
+
+	// Each derivation is blinded differently, so a second one shows that the token multiplies correctly.
+	if _, err := i.certificate(token); err != nil {
+		return nil, err
+	}
+
+	storesKeys := s.Module != "" && !s.Wrap
+	if storesKeys {
+		if err := checkDestroy(token); err != nil {
+			return nil, fmt.Errorf("%w: %w", hsm.ErrProbe, err)
+		}
+	}
+	return certificate, nil
 }
 
 // checkDestroy returns an error unless the token destroys a key. Otherwise, keys would survive ten guesses.
