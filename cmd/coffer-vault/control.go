@@ -24,21 +24,26 @@ func socket(dir string) string { return filepath.Join(dir, "control") }
 
 // serveControl answers on the control socket until ctx is done.
 func serveControl(ctx context.Context, dir string, n *node.Node, keys keystore.Location, stop func()) error {
-	os.Remove(socket(dir)) // left by a server that was killed
-	l, err := net.Listen("unix", socket(dir))
+	// A server that was killed has left its socket.
+	os.Remove(socket(dir))
+	listener, err := net.Listen("unix", socket(dir))
 	if err != nil {
 		return fmt.Errorf("opening the control socket: %w", err)
 	}
 	if err := os.Chmod(socket(dir), 0o600); err != nil {
-		l.Close()
+		listener.Close()
 		return err
 	}
+
 	mux := http.NewServeMux()
-	mux.HandleFunc("/pairing", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Pair().String()) })
-	mux.HandleFunc("/status", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(n.Status()) })
-	mux.HandleFunc("/keys", func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(keys) })
+	handleJSON := func(path string, answer func() any) {
+		mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { json.NewEncoder(w).Encode(answer()) })
+	}
+	handleJSON("/pairing", func() any { return n.Pair().String() })
+	handleJSON("/status", func() any { return n.Status() })
+	handleJSON("/keys", func() any { return keys })
 	mux.HandleFunc("/stop", func(http.ResponseWriter, *http.Request) { stop() })
-	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, l)
+	return httpserve.Server{Handler: mux, Drain: time.Second}.Run(ctx, listener)
 }
 
 // serveMetrics answers Prometheus until ctx is done.
@@ -55,13 +60,14 @@ func serveMetrics(ctx context.Context, address string, registry *prometheus.Regi
 // errNotRunning means that no server answers on the control socket.
 var errNotRunning = errors.New("the server is not running")
 
-// ask sends a command to the server in dir. "/pairing" returns a new line, "/status" a [node.Status], and "/keys" a
-// [keystore.Location].
+// ask sends a command to the server in dir. "/pairing" returns a new pairing code, "/status" a [node.Status], and
+// "/keys" a [keystore.Location].
 func ask(dir, command string, answer any) error {
 	c := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket(dir)) },
 	}}
+
 	resp, err := c.Post("http://server"+command, "", nil)
 	if errors.Is(err, os.ErrPermission) {
 		return hinted(err, "run this command with sudo")

@@ -16,6 +16,13 @@ import (
 	"coffer"
 )
 
+// The exit statuses after an error.
+const (
+	exitFailure    = 1
+	exitWrongUsage = 2
+	exitWrongPIN   = 78
+)
+
 func main() {
 	// Prevent core dumps and debuggers, because the PIN of the HSM and the TLS key will be in memory.
 	_ = unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0)
@@ -36,6 +43,7 @@ func (a *app) root() *cobra.Command {
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.SetFlagErrorFunc(wrongUsage)
+
 	for _, c := range []*cobra.Command{a.up(), a.status(), a.down()} {
 		c.Args = func(c *cobra.Command, args []string) error { return wrongUsage(c, cobra.NoArgs(c, args)) }
 		c.Flags().StringVar(&a.dir, "dir", defaultDir, "`FOLDER` of the server's data")
@@ -53,18 +61,19 @@ type hintedError struct {
 
 func (e *hintedError) Unwrap() error { return e.error }
 
+// hinted adds advice to an error. It returns nil for nil.
 func hinted(err error, hint string) error {
 	if err == nil {
 		return nil
 	}
-	return &hintedError{err, hint, 1}
+	return &hintedError{err, hint, exitFailure}
 }
 
 func wrongUsage(c *cobra.Command, err error) error {
 	if err == nil {
 		return nil
 	}
-	return &hintedError{err, "see: " + c.CommandPath() + " --help", 2}
+	return &hintedError{err, "see: " + c.CommandPath() + " --help", exitWrongUsage}
 }
 
 // errAttention means that a server has a problem. The printed report has already explained it.
@@ -79,5 +88,5 @@ func explain(err error) int {
 		fmt.Fprintln(os.Stderr, " ", h.hint)
 		return h.status
 	}
-	return 1
+	return exitFailure
 }

@@ -8,10 +8,12 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"coffer"
 	"coffer/hsm"
+	"coffer/hsm/keystore"
 	"coffer/internal/collector"
 	"coffer/internal/flock"
 	"coffer/internal/telemetry"
@@ -23,7 +25,7 @@ import (
 func lockFile(dir string) string { return filepath.Join(dir, "lock") }
 
 // serve runs the server until ctx is done.
-func serve(ctx context.Context, dir string) (err error) {
+func serve(ctx context.Context, dir string) error {
 	unlock, err := flock.TryLock(lockFile(dir))
 	if errors.Is(err, flock.ErrLocked) {
 		return hinted(fmt.Errorf("another server runs in %s", dir), "stop it first, or use another directory")
@@ -32,21 +34,39 @@ func serve(ctx context.Context, dir string) (err error) {
 		return err
 	}
 	defer unlock()
+
 	s, err := readSettings(dir)
 	if err != nil {
 		return err
 	}
+	err = openAndRun(ctx, dir, s)
+
+	// systemd must not try again, because an HSM locks itself after a few wrong PINs.
+	if errors.Is(err, hsm.ErrPIN) {
+		return &hintedError{err, "correct it in " + s.HSM.PINPath(dir) + ", and run: coffer-vault up", exitWrongPIN}
+	}
+	return err
+}
+
+// server contains the open parts of a running server.
+type server struct {
+	dir      string
+	settings *settings
+	keys     *keystore.Store
+	node     *node.Node
+	log      *zap.Logger
+	registry *prometheus.Registry
+}
+
+// openAndRun opens the token, the port and the ledger, and runs the server until ctx is done.
+func openAndRun(ctx context.Context, dir string, s *settings) error {
 	apps, err := s.keys()
 	if err != nil {
 		return fmt.Errorf("%s: %w", settingsFile(dir), err)
 	}
-	defer func() {
-		if errors.Is(err, hsm.ErrPIN) { // systemd must not try again, because an HSM locks itself after a few wrong PINs
-			err = &hintedError{err, "correct it in " + s.HSM.PINPath(dir) + ", and run: coffer-vault up", 78}
-		}
-	}()
 	log := telemetry.NewLogger(zap.NewAtomicLevel())
 	registry := telemetry.NewRegistry(coffer.Version())
+
 	keys, err := openKeys(dir, s.HSM)
 	if err != nil {
 		return err
@@ -59,9 +79,18 @@ func serve(ctx context.Context, dir string) (err error) {
 
 	loaded := collector.LimitVault()
 	n, err := node.New(node.Config{
-		Dir: dir, Name: s.Name, Address: s.Address, Listener: listener, Certificate: *keys.Certificate,
-		Token: keys, ErrLost: hsm.ErrBlob, ErrFull: hsm.ErrFull, Apps: apps, MaxAccounts: s.MaxAccounts,
-		Log: log, Metrics: telemetry.Prefix(registry, "vault"),
+		Dir:         dir,
+		Name:        s.Name,
+		Address:     s.Address,
+		Listener:    listener,
+		Certificate: *keys.Certificate,
+		Token:       keys,
+		ErrLost:     hsm.ErrBlob,
+		ErrFull:     hsm.ErrFull,
+		Log:         log,
+		Metrics:     telemetry.Prefix(registry, "vault"),
+		Apps:        apps,
+		MaxAccounts: s.MaxAccounts,
 	})
 	if err != nil {
 		listener.Close()
@@ -69,25 +98,35 @@ func serve(ctx context.Context, dir string) (err error) {
 	}
 	loaded(n.Accounts())
 
+	opened := &server{dir: dir, settings: s, keys: keys, node: n, log: log, registry: registry}
+	return opened.run(ctx)
+}
+
+// run runs all parts of the server. When one of them stops, all stop.
+func (s *server) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 
 	// A server without its HSM would count guesses, but not answer them.
-	wg.Go(func() { cancel(keys.Watch(ctx)) })
-	wg.Go(func() { cancel(serveControl(ctx, dir, n, keys.Location, func() { cancel(nil) })) })
-	if conn, err := net.ListenPacket("udp4", s.Listen); err == nil { // laptops in the home network also find the server by its address
+	wg.Go(func() { cancel(s.keys.Watch(ctx)) })
+	wg.Go(func() { cancel(serveControl(ctx, s.dir, s.node, s.keys.Location, func() { cancel(nil) })) })
+	if s.settings.Metrics != "" {
+		wg.Go(func() { cancel(serveMetrics(ctx, s.settings.Metrics, s.registry)) })
+	}
+
+	// Discovery is optional, because laptops in the home network also find the server by its address.
+	if conn, err := net.ListenPacket("udp4", s.settings.Listen); err == nil {
 		context.AfterFunc(ctx, func() { conn.Close() })
 		wg.Go(func() { node.AnswerDiscovery(conn) })
 	}
-	if s.Metrics != "" {
-		wg.Go(func() { cancel(serveMetrics(ctx, s.Metrics, registry)) })
-	}
-	notify := telemetry.NewNotifier(log)
+
+	notify := telemetry.NewNotifier(s.log)
 	notify.Ready()
 	defer notify.Stopping()
-	cancel(n.Run(ctx))
+
+	cancel(s.node.Run(ctx))
 	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
 		return cause
 	}

@@ -13,37 +13,53 @@ import (
 
 func (a *app) status() *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show whether this server works",
-		Long: `Show whether this server works. To see the servers of all friends, run "coffer friends" on your own computer.`,
-		RunE: func(*cobra.Command, []string) error {
-			var s node.Status
-			if err := ask(a.dir, "/status", &s); err != nil {
-				return hinted(err, "start it: sudo coffer-vault up. If that fails, see: journalctl -u "+unit)
-			}
-			var keys keystore.Location
-			if err := ask(a.dir, "/keys", &keys); err != nil {
-				return err
-			}
-			defer fmt.Println(" ", describeKeys(keys))
-
-			switch friends := strings.Join(s.Friends, ", "); {
-			case s.Friends == nil:
-				fmt.Printf("! This server belongs to nobody yet. Get a line for your own computer: sudo coffer-vault up\n")
-			case s.Owner == "":
-				fmt.Printf("! The friends (%s) do not use this server. To see why, run \"coffer friends\" on your own computer.\n", friends)
-			case s.Full:
-				fmt.Printf("! The disk is full. Free some space. The server then continues by itself.\n")
-			case s.Trouble != "":
-				fmt.Printf("! This server allows only one guess an hour: %s\n", s.Trouble)
-			case s.Unreached:
-				fmt.Printf("! Your friends cannot reach this server. Forward its TCP port in your router.\n")
-			case !s.Leader:
-				fmt.Printf("! This server is not connected to the others (%s). After a start, this takes some seconds. Is its date right?\n", friends)
-			default:
-				conclude("%s's server works, and keeps %s. Friends: %s.", s.Owner, human.Count(s.Accounts, "password"), friends)
-				return nil
-			}
-			return errAttention
-		},
+		Use:   "status",
+		Short: "Show whether this server works",
+		Long: "Show whether this server works. " +
+			`To see the servers of all friends, run "coffer friends" on your own computer.`,
+		RunE: func(*cobra.Command, []string) error { return printStatus(a.dir) },
 	}
+}
+
+// printStatus prints the state of the server in dir. It returns [errAttention] if the server has a problem.
+func printStatus(dir string) error {
+	var status node.Status
+	if err := ask(dir, "/status", &status); err != nil {
+		return hinted(err, "start it: sudo coffer-vault up. If that fails, see: journalctl -u "+unit)
+	}
+	var keys keystore.Location
+	if err := ask(dir, "/keys", &keys); err != nil {
+		return err
+	}
+	defer fmt.Println(" ", describeKeys(keys))
+
+	if problem := describeProblem(&status); problem != "" {
+		fmt.Println("!", problem)
+		return errAttention
+	}
+	conclude("%s's server works, and keeps %s. Friends: %s.",
+		status.Owner, human.Count(status.Accounts, "password"), strings.Join(status.Friends, ", "))
+	return nil
+}
+
+// describeProblem returns the most important problem of a server, or "".
+func describeProblem(s *node.Status) string {
+	friends := strings.Join(s.Friends, ", ")
+	switch {
+	case s.Friends == nil:
+		return "This server belongs to nobody yet. Get a line for your own computer: sudo coffer-vault up"
+	case s.Owner == "":
+		return "The friends (" + friends + ") do not use this server. " +
+			`To see why, run "coffer friends" on your own computer.`
+	case s.Full:
+		return "The disk is full. Free some space. The server then continues by itself."
+	case s.Trouble != "":
+		return "This server allows only one guess an hour: " + s.Trouble
+	case s.Unreached:
+		return "Your friends cannot reach this server. Forward its TCP port in your router."
+	case !s.Leader:
+		return "This server is not connected to the others (" + friends + "). " +
+			"After a start, this takes some seconds. Is its date right?"
+	}
+	return ""
 }

@@ -47,24 +47,15 @@ func addTokenFlags(flags *pflag.FlagSet, s *keystore.Settings) {
 // service has another working directory.
 func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings, err error) {
 	wantsTPM := flags.TPM != "" && flags.TPM != none
+	hasModuleFlags := flags != keystore.Settings{TPM: flags.TPM}
 	serviceLacksTPM := wantsTPM && dir == defaultDir && !managedTPM.MatchString(flags.TPM)
+
 	switch {
 	case flags.Module != "" && wantsTPM:
 		return chosen, errors.New("--hsm and --tpm exclude each other")
-	case flags.Module != "" && flags.PINFile == "":
-		return chosen, errors.New("--hsm needs --hsm-pin")
 	case flags.Module != "":
-		chosen = keystore.Settings{Module: flags.Module, Label: cmp.Or(flags.Label, keystore.DefaultLabel), Wrap: flags.Wrap}
-
-		// The system searches for a library whose name has no slash.
-		if strings.Contains(flags.Module, "/") {
-			if chosen.Module, err = filepath.Abs(flags.Module); err != nil {
-				return chosen, err
-			}
-		}
-		chosen.PINFile, err = filepath.Abs(flags.PINFile)
-		return chosen, err
-	case flags != keystore.Settings{TPM: flags.TPM}:
+		return chooseModule(flags)
+	case hasModuleFlags:
 		return chosen, errors.New("--hsm-pin, --hsm-token and --hsm-wrap need --hsm")
 	case directTPM.MatchString(flags.TPM) || serviceLacksTPM:
 		return chosen, fmt.Errorf("--tpm needs a device like %s, not %q", defaultTPM, flags.TPM)
@@ -75,6 +66,24 @@ func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings,
 		return keystore.Settings{TPM: defaultTPM, Optional: true}, nil
 	}
 	return chosen, nil
+}
+
+// chooseModule is [chooseToken] for a PKCS#11 module.
+func chooseModule(flags keystore.Settings) (chosen keystore.Settings, err error) {
+	if flags.PINFile == "" {
+		return chosen, errors.New("--hsm needs --hsm-pin")
+	}
+	chosen = keystore.Settings{Module: flags.Module, Label: cmp.Or(flags.Label, keystore.DefaultLabel), Wrap: flags.Wrap}
+
+	// The system searches for a library whose name has no slash.
+	if strings.Contains(flags.Module, "/") {
+		chosen.Module, err = filepath.Abs(flags.Module)
+		if err != nil {
+			return chosen, err
+		}
+	}
+	chosen.PINFile, err = filepath.Abs(flags.PINFile)
+	return chosen, err
 }
 
 // nextToken returns the token that the flags name. It may differ from the old one only until the server has keys, so
@@ -96,7 +105,7 @@ func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, err
 	return old, nil
 }
 
-// undoWrongFlags returns the hint for settings that were made anew, and name another token than the one with the keys.
+// undoWrongFlags returns the hint for settings that were recreated, and name another token than the one with the keys.
 func undoWrongFlags(dir string) string {
 	return "if " + settingsFile(dir) + " was lost and then got wrong flags, delete it"
 }
