@@ -132,6 +132,7 @@ func TestKilled(t *testing.T) {
 	if err := tok.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	working := 0
 	var start time.Duration // until a child has evaluated once
 	for n := range kills(t, 30) {
@@ -152,6 +153,7 @@ func TestKilled(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	if working == 0 {
 		t.Error("no child came to work before it was killed")
 	}
@@ -259,6 +261,7 @@ func TestHardwareWay(t *testing.T) {
 	if _, err := Open(config()); !errors.Is(err, ErrNoKeys) {
 		t.Errorf("empty token: %v, want %v", err, ErrNoKeys)
 	}
+
 	if err := Provision(config()); err != nil {
 		t.Fatal(err)
 	}
@@ -267,11 +270,13 @@ func TestHardwareWay(t *testing.T) {
 	if err := Provision(other); err == nil || !strings.Contains(err.Error(), "another server") {
 		t.Errorf("provisioning a token of another server: %v", err)
 	}
+
 	tok := open(t, config())
 	blob, _ := newKey(t, tok, anna)
 	if err := tok.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := Provision(config()); err != nil {
 		t.Errorf("provisioning again after a crash: %v", err)
 	}
@@ -282,6 +287,7 @@ func TestHardwareWay(t *testing.T) {
 	if err := tok.Close(); err != nil {
 		t.Fatal(err)
 	}
+
 	c := config() // a crash after the first key
 	c.lib = pkcs11.New(module)
 	if err := c.withKeys(func(s *session, made []pkcs11.ObjectHandle) error { return s.lib.DestroyObject(s.handle, made[1]) }); err != nil {
@@ -290,6 +296,7 @@ func TestHardwareWay(t *testing.T) {
 	if err := Provision(c); err != nil {
 		t.Errorf("provisioning again after a crash between the keys: %v", err)
 	}
+
 	tok = open(t, config())
 	blob, _ = newKey(t, tok, anna)
 	if err := tok.Close(); err != nil {
@@ -299,6 +306,7 @@ func TestHardwareWay(t *testing.T) {
 	if _, err := tok.Evaluate(ctx, anna, blob, blinded); err != nil {
 		t.Error(err)
 	}
+
 	wrong := config()
 	if err := tok.Close(); err != nil {
 		t.Fatal(err)

@@ -177,6 +177,7 @@ func TestEdgePoints(t *testing.T) {
 	half, _ := hex.DecodeString("7fffffff800000007fffffffffffffffde737d56d38bcf4279dce5617e3192a8")
 	tok := open(t, provisioned(t)())
 	blob, public := newKey(t, tok, anna)
+
 	for name, r := range map[string][]byte{
 		"G": big.NewInt(1).FillBytes(make([]byte, 32)), "2G": big.NewInt(2).FillBytes(make([]byte, 32)), "-G": n1, "-2G": n2, "G/2": half,
 	} {
@@ -195,6 +196,7 @@ func TestEdgePoints(t *testing.T) {
 			t.Errorf("%s: not linear, %v", name, err)
 		}
 	}
+
 	bad := map[string][33]byte{"zero": {}, "no such x": {0: 2, 32: 1}, "uncompressed": {0: 4}, "hybrid": {0: 6}}
 	over := [33]byte{0: 2}
 	copy(over[1:], bytes.Repeat([]byte{255}, 32))
@@ -204,6 +206,7 @@ func TestEdgePoints(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, ErrPoint)
 		}
 	}
+
 	if err := tok.Close(); err != nil {
 		t.Error(err)
 	}
@@ -264,6 +267,7 @@ func TestFault(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	honest := func(p *nistec.P256Point) ([]byte, error) {
 		q, err := nistec.NewP256Point().ScalarMult(p, k)
 		if err != nil {
@@ -274,6 +278,7 @@ func TestFault(t *testing.T) {
 	if p, err := multiply(honest, public, b); err != nil || compress(p) != times(t, k, compress(b)) {
 		t.Fatalf("honest: %v", err)
 	}
+
 	for wrong := range 2 {
 		calls := 0
 		lying := func(p *nistec.P256Point) ([]byte, error) {
@@ -288,6 +293,7 @@ func TestFault(t *testing.T) {
 			t.Errorf("answer %d wrong: %v, %v, want %v", wrong, p, err, errFault)
 		}
 	}
+
 	other, err := nistec.NewP256Point().ScalarBaseMult(scalar())
 	if err != nil {
 		t.Fatal(err)

@@ -23,6 +23,7 @@ func TestConcurrentRecycle(t *testing.T) {
 	blob, public := newKey(t, tok, anna)
 	ctx := context.Background()
 	first := tok.session
+
 	var wg sync.WaitGroup
 	for g := range 16 {
 		wg.Go(func() {
@@ -47,6 +48,7 @@ func TestConcurrentRecycle(t *testing.T) {
 		})
 	}
 	wg.Wait()
+
 	if tok.session == first {
 		t.Error("the module was never reopened")
 	}

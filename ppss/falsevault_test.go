@@ -56,6 +56,7 @@ func manyPasswords(t *testing.T, f *vault, secret [32]byte, th int) (candidates 
 		factors []byte // of the masked shares
 		sum     [32]byte
 	}
+
 	n := len(f.keys)
 	var echelon []equation
 	pivot := func(e equation) int { return bytes.IndexFunc(e.factors, func(r rune) bool { return r != 0 }) }
@@ -64,6 +65,7 @@ func manyPasswords(t *testing.T, f *vault, secret [32]byte, th int) (candidates 
 		if len(places) != th {
 			continue
 		}
+
 		password := fmt.Sprintf("candidate %d", len(candidates))
 		rhos := f.rhos(t, password)
 		e := equation{make([]byte, n), secret}
@@ -80,6 +82,7 @@ func manyPasswords(t *testing.T, f *vault, secret [32]byte, th int) (candidates 
 				e.sum[k] ^= gfMul(lagrange, m[k])
 			}
 		}
+
 		for _, q := range echelon {
 			at := pivot(q)
 			g := gfMul(e.factors[at], gfInv(q.factors[at]))
@@ -93,8 +96,12 @@ func manyPasswords(t *testing.T, f *vault, secret [32]byte, th int) (candidates 
 		if pivot(e) < 0 {
 			continue // depends on the equations before
 		}
-		echelon, candidates, sets = append(echelon, e), append(candidates, password), append(sets, set)
+
+		echelon = append(echelon, e)
+		candidates = append(candidates, password)
+		sets = append(sets, set)
 	}
+
 	masked = make([][32]byte, n)
 	for i := range masked {
 		rand.Read(masked[i][:])

@@ -235,7 +235,7 @@ func TestField(t *testing.T) {
 				t.Fatalf("%d*%d = %d, want %d", a, b, got, p)
 			}
 		}
-		if inv := gfInv(byte(a)); a != 0 && gfMul(byte(a), inv) != 1 || a == 0 && inv != 0 {
+		if inv := gfInv(byte(a)); (a != 0 && gfMul(byte(a), inv) != 1) || (a == 0 && inv != 0) {
 			t.Fatalf("inverse of %d is %d", a, inv)
 		}
 	}
@@ -290,9 +290,11 @@ func TestBlindHides(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if b1.Element() == b2.Element() {
 		t.Error("blinding is not random")
 	}
+
 	var rhos [3][32]byte
 	for i, b := range []*Blinded{b1, b2, b3} {
 		p, err := Evaluate(key, b.Element())
@@ -353,6 +355,7 @@ func TestStretchBinds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	seen := map[[32]byte]string{want: "base"}
 	for name, f := range map[string]func() ([32]byte, error){
 		"password": func() ([32]byte, error) { return Stretch("pW", salt, []byte("ab"), []byte("c"), cheap) },
@@ -366,6 +369,7 @@ func TestStretchBinds(t *testing.T) {
 		}
 		seen[got] = name
 	}
+
 	for _, a := range []Argon{{}, {0, 64, 1}, {1, 63, 1}, {1, 64, 0}, {65, 64, 1}, {1, 2<<20 + 1, 1}, {1, 64, 17}} {
 		if _, err := Stretch("pw", salt, nil, nil, a); err == nil {
 			t.Errorf("%+v: no error", a)
@@ -420,7 +424,9 @@ func TestAccumulated(t *testing.T) {
 	in := &counterStream{}
 	sum := sha256.New()
 	for range 2000 {
-		secret, key, rho := in.b32(), in.b32(), in.b32()
+		secret := in.b32()
+		key := in.b32()
+		rho := in.b32()
 		header := make([]byte, in.b32()[0])
 		coeffs := [][32]byte{secret, in.b32(), in.b32()}
 		for x := range byte(5) {
@@ -484,7 +490,7 @@ func FuzzPoint(f *testing.F) {
 		if err == nil && q != p {
 			t.Errorf("1·%x is %x", p, q)
 		}
-		if _, e := b.Finalize(p); (e == nil) != (err == nil) || err != nil && !errors.Is(e, ErrPoint) {
+		if _, e := b.Finalize(p); (e == nil) != (err == nil) || (err != nil && !errors.Is(e, ErrPoint)) {
 			t.Errorf("%x: Evaluate says %v, Finalize %v", p, err, e)
 		}
 	})

@@ -160,7 +160,9 @@ func TestVectorsShamir(t *testing.T) {
 
 func TestVectorsEnvelope(t *testing.T) {
 	for _, v := range vectors(t, "envelope") {
-		secret, header, env := v.b32(t, "secret"), v.bytes(t, "header"), v.bytes(t, "envelope")
+		secret := v.b32(t, "secret")
+		header := v.bytes(t, "header")
+		env := v.bytes(t, "envelope")
 		want := v.expected(t)
 		var shares []Share
 		for b := v.bytes(t, "shares"); len(b) > 0; b = b[32:] {

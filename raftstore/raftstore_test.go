@@ -264,7 +264,10 @@ func TestHostileMember(t *testing.T) {
 	g := startGroup(t, 3, nil)
 	g[0].propose("first")
 	g.agree("first")
-	bad, honest, header := g[0], g[1:], g[0].header()
+
+	bad := g[0]
+	honest := g[1:]
+	header := g[0].header()
 	configuration := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "x", Address: "x"}}})
 	for _, victim := range honest {
 		l := victim.log.Load()
@@ -277,6 +280,7 @@ func TestHostileMember(t *testing.T) {
 				Entries: []*raft.Log{{Index: index, Term: term, Type: kind, Data: data}},
 			}}
 		}
+
 		//lint:ignore SA1019 only the length of the message limits this field
 		long := &raft.AppendEntriesRequest{RPCHeader: header, Term: term, Leader: make([]byte, maxMessage)}
 		for what, q := range map[string]*message{
@@ -296,6 +300,7 @@ func TestHostileMember(t *testing.T) {
 			}
 		}
 	}
+
 	bad.stop()
 	honest[0].propose("last")
 	honest.agree("last")
@@ -334,7 +339,9 @@ func TestTermsApart(t *testing.T) {
 	g[0].propose("first")
 	g.agree("first")
 	leader, others := g.leader()
-	bad, victim, term := others[0], others[1], uint64(time.Now().Unix())<<20
+	bad := others[0]
+	victim := others[1]
+	term := uint64(time.Now().Unix()) << 20
 	eventually(t, "the term rises", func() bool {
 		return bad.attack(victim, &message{Append: &raft.AppendEntriesRequest{RPCHeader: bad.header(), Term: term}})
 	})

@@ -28,7 +28,8 @@ func TestMain(m *testing.M) {
 	if err == nil {
 		err = hsm.Provision(c)
 	}
-	if c.PIN = pin; err == nil {
+	c.PIN = pin
+	if err == nil {
 		testvault.Token, err = hsm.Open(c)
 	}
 	if err != nil {
@@ -195,6 +196,7 @@ func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Ser
 	if refused(w.ask(servers[0], protocol.PathRead, &protocol.Read{Card: protocol.Public(key)}, &account), protocol.Unknown) {
 		return 0
 	}
+
 	var all sync.WaitGroup
 	var mu sync.Mutex
 	end := time.Now().Add(2 * time.Minute)
@@ -210,13 +212,15 @@ func (w *world) steal(card client.Card, n, enough int, servers ...*testvault.Ser
 				mu.Lock()
 				defer mu.Unlock()
 				if err == nil {
-					if answers[g]++; answers[g] == enough {
+					answers[g]++
+					if answers[g] == enough {
 						useful++
 					}
 				}
 			})
 		}
 	}
+
 	all.Wait()
 	return useful
 }

@@ -111,10 +111,10 @@ func (v *Vault) must(err error) {
 	}
 }
 
-// Join types a line on a laptop.
-func (v *Vault) Join(c *client.Client, line client.Card) *client.Joined {
+// Join types an invitation or a pairing code on a laptop.
+func (v *Vault) Join(c *client.Client, access client.Card) *client.Joined {
 	v.t.Helper()
-	j, err := c.Join(v.t.Context(), line, Names[0], false)
+	j, err := c.Join(v.t.Context(), access, Names[0], false)
 	v.must(err)
 	return j
 }
@@ -243,7 +243,7 @@ func (s *Server) Move() {
 // Address returns the present address.
 func (s *Server) Address() string { return s.port.Addr().String() }
 
-// Pairing returns a new line for pairing.
+// Pairing returns a new pairing code.
 func (s *Server) Pairing() client.Card { return s.Pair() }
 
 // Start starts a server that is stopped.

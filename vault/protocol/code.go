@@ -98,8 +98,8 @@ type Access struct {
 func (a Access) String() string { return a.Address + "   " + a.Code.String() }
 
 // ParseAccess reads an address and a code, separated by spaces.
-func ParseAccess(line string) (Access, error) {
-	address, code, found := strings.Cut(strings.TrimSpace(line), " ")
+func ParseAccess(text string) (Access, error) {
+	address, code, found := strings.Cut(strings.TrimSpace(text), " ")
 	if !found {
 		return Access{}, errors.New("expected the address of a server, a space and a code of 16 characters")
 	}

@@ -38,7 +38,7 @@ func exampleMessages() map[string]any {
 	account := Public(anna).AccountID()
 	card := CardKey(CardCode([32]byte{1}, vault, 1))
 	code := FriendCode(vault, ben)
-	line := NewInvitationKeys(code)
+	invitationKeys := NewInvitationKeys(code)
 	ticket := NewTicket(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)), vault, Public(anna))
 	curve := elliptic.P256().Params()
 	element := Element(elliptic.MarshalCompressed(curve, curve.Gx, curve.Gy))
@@ -48,15 +48,15 @@ func exampleMessages() map[string]any {
 	server := NewServer(anna, vault, 2, exampleConfirmation(vault, Public(anna)))
 	items := []Item{
 		{Membership: &signedMembership},
-		{Invitation: NewInvitation(anna, &membership, "Ben", 3, line)},
+		{Invitation: NewInvitation(anna, &membership, "Ben", 3, invitationKeys)},
 		{Invitation: NewInvitation(anna, &membership, "Cleo", 4, nil)},
-		{Admission: NewAdmission(line.Key, vault, ben)},
+		{Admission: NewAdmission(invitationKeys.Key, vault, ben)},
 		{Server: server},
-		{Vote: NewVote(anna, vault, Public(line.Key), ben)},
+		{Vote: NewVote(anna, vault, Public(invitationKeys.Key), ben)},
 	}
 	addresses := []string{"anna.example.org"}
-	tell := &GossipRequest{Items: items, Skip: 32, Port: 8470, Addresses: addresses}
-	tell.Sign(anna, server.ID())
+	gossip := &GossipRequest{Items: items, Skip: 32, Port: 8470, Addresses: addresses}
+	gossip.Sign(anna, server.ID())
 	status := Status{Version: Version, Membership: 1, Time: 1_800_000_000, Full: true}
 
 	record := &Record{
@@ -87,7 +87,7 @@ func exampleMessages() map[string]any {
 		"KeyAnswer":     &KeyAnswer{Public: element, Evaluated: element},
 		"Guess":         guess,
 		"Evaluation":    &Evaluation{Evaluated: element},
-		"GossipRequest": tell,
+		"GossipRequest": gossip,
 		"GossipAnswer":  &GossipAnswer{Items: items, Sum: [32]byte{6}, Addresses: addresses, Status: status},
 		"Refusal":       &Refusal{Reason: Slow, Seconds: 3600},
 		"Pair": &Pair{

@@ -68,15 +68,18 @@ func TestNamesCanBePrinted(t *testing.T) {
 
 // A false server knows the public key of an invitation, but cannot invite with it into its own vault.
 func TestInvitationNeedsCode(t *testing.T) {
-	anna, mallory, line := newKey(t), newKey(t), NewInvitationKeys(NewCode())
+	anna := newKey(t)
+	mallory := newKey(t)
+	keys := NewInvitationKeys(NewCode())
 	membership := &Membership{Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
-	i := NewInvitation(anna, membership, "Ben", 1, line)
-	if !line.Match(i) {
-		t.Fatal("the line does not open its invitation")
+	i := NewInvitation(anna, membership, "Ben", 1, keys)
+	if !keys.Match(i) {
+		t.Fatal("the keys does not open its invitation")
 	}
 	i.Membership.Friends[0].Key = Public(mallory)
-	if i.Signed = sign(mallory, i.signed()); !i.Verify() || line.Match(i) {
-		t.Error("the line opens a false invitation")
+	i.Signed = sign(mallory, i.signed())
+	if !i.Verify() || keys.Match(i) {
+		t.Error("the keys opens a false invitation")
 	}
 }
 

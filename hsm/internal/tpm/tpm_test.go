@@ -32,7 +32,7 @@ func TestToken(t *testing.T) {
 		scalar, element := ppss.GenerateKey()
 		product, _ := ppss.Evaluate(scalar, public)
 		got, err := token.Evaluate(t.Context(), owner, blob, element)
-		if !errors.Is(err, want) || want == nil && got != product {
+		if !errors.Is(err, want) || (want == nil && got != product) {
 			t.Fatalf("%s: %x, %v; want %x, %v", when, got, err, product, want)
 		}
 		return got

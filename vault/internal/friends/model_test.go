@@ -99,15 +99,17 @@ func (w *world) accepts(r rules, at view, l membership, helps people) bool {
 	if !r.higher {
 		l.number = last + 1
 	}
-	signed := func(key protocol.PublicKey) bool { return s.has(int(key[0])) || !r.most && s&at.now.friends != 0 }
-	return replaces(l.real(), at.now.real(), signed) || !r.present && replaces(l.real(), membership{at.before.friends, at.now.number}.real(), signed)
+	signed := func(key protocol.PublicKey) bool { return s.has(int(key[0])) || (!r.most && s&at.now.friends != 0) }
+	previous := membership{at.before.friends, at.now.number}
+	return replaces(l.real(), at.now.real(), signed) || (!r.present && replaces(l.real(), previous.real(), signed))
 }
 
 // sign lets the laptop of an honest friend sign l, if the rules permit it.
 func (w world) sign(v *vault, r rules, by int, l membership) (world, bool) {
 	now := w.view[by].now
 	wanted, asked := (now.friends|w.in[by])&^w.out[by], l
-	if some := l.friends&^now.friends&^w.in[by] == 0 && now.friends&^l.friends&^w.out[by] == 0; !r.agreed || !r.all && some {
+	some := l.friends&^now.friends&^w.in[by] == 0 && now.friends&^l.friends&^w.out[by] == 0
+	if !r.agreed || (!r.all && some) {
 		wanted = l.friends
 	}
 	if !r.jump {
@@ -118,7 +120,7 @@ func (w world) sign(v *vault, r rules, by int, l membership) (world, bool) {
 	}
 	s := signature{l, int8(by)}
 	if int(w.count) == len(w.sigs) || slices.ContainsFunc(w.sigs[:w.count], func(o signature) bool {
-		return o == s || !r.several && o.by == s.by && o.number > now.number
+		return o == s || (!r.several && o.by == s.by && o.number > now.number)
 	}) {
 		return w, false
 	}
@@ -139,7 +141,7 @@ func (w world) next(v *vault, r rules, f func(world, string, ...any)) {
 	for p := range v.honest {
 		for _, s := range v.swaps {
 			now := w.view[p].now.friends
-			if w.out[p]&s[0] == s[0] && (w.in[p]|now)&s[1] == s[1] || s[0].has(p) {
+			if (w.out[p]&s[0] == s[0] && (w.in[p]|now)&s[1] == s[1]) || s[0].has(p) {
 				continue
 			}
 			if s[0]&v.leaves != 0 && now&s[1] != s[1] { // first invite the next friend, and then remove the old one
@@ -162,7 +164,7 @@ func (w world) next(v *vault, r rules, f func(world, string, ...any)) {
 		at := w.view[who]
 		for _, g := range append(w.sigs[:w.count:w.count], signature{membership: membership{v.hostile, at.now.number + 1}}) {
 			joins := at.now.number == 0 && g.friends.has(who) && slices.ContainsFunc(w.view[:], func(o view) bool { return o.now == g.membership })
-			if joins || at.now.number > 0 && w.accepts(r, at, g.membership, v.hostile) {
+			if joins || (at.now.number > 0 && w.accepts(r, at, g.membership, v.hostile)) {
 				f(w.accept(who, g.membership), "%d accepts %05b %d", who, g.friends, g.number)
 			}
 		}
@@ -182,12 +184,15 @@ func (w world) repair(v *vault, r rules, leave people) string {
 		for i := range v.honest + 1 {
 			for j := range v.honest + 1 {
 				l, at := w.view[j].now, w.view[i]
-				if l.number > at.now.number && (at.now.number == 0 && l.friends.has(i) || at.now.number > 0 && w.accepts(r, at, l, v.hostile)) {
+				joins := at.now.number == 0 && l.friends.has(i)
+				follows := at.now.number > 0 && w.accepts(r, at, l, v.hostile)
+				if l.number > at.now.number && (joins || follows) {
 					w = w.accept(i, l)
 				}
 			}
 		}
 	}
+
 	l := membership{}
 	for i := range v.honest {
 		if w.view[i].now.number > 0 {
@@ -197,6 +202,7 @@ func (w world) repair(v *vault, r rules, leave people) string {
 	if l.friends &^= leave; l.friends == 0 {
 		return ""
 	}
+
 	for _, o := range w.view {
 		l.number = max(l.number, o.now.number)
 	}
@@ -206,12 +212,14 @@ func (w world) repair(v *vault, r rules, leave people) string {
 		}
 	}
 	l.number = min(l.number+1, last)
+
 	old := w.sigs[:w.count:w.count]
 	w.count = min(w.count, int8(len(w.sigs)-v.honest))
 	for i := range v.honest {
 		w.in[i], w.out[i] = l.friends, v.all&^l.friends
 		w, _ = w.sign(v, r, i, l)
 	}
+
 	others := v.all &^ l.friends // even if they were honest: their keys may be stolen later
 	for _, o := range w.view[:v.honest+1] {
 		if o.now.number == 0 {

@@ -104,7 +104,9 @@ func (c *circle) converge(after string, want ...ed25519.PrivateKey) {
 
 // Mallory tries to get a second vote with the help of Anna's invitations.
 func TestHostileFriendGetsNoSecondVote(t *testing.T) {
-	c, dora, puppet := newCircle(t), newKey(), newKey()
+	c := newCircle(t)
+	dora := newKey()
+	puppet := newKey()
 	c.invite(c.anna, "Dora", dora)
 	c.invite(c.mallory, "Ben", dora)
 	c.converge("lines for two names", c.anna, c.ben, c.mallory)

@@ -43,7 +43,7 @@ func TestHostileFriendAddsAtMostTenMegabytes(t *testing.T) {
 			if err := s.Apply([]*protocol.Puts{entry}); err != nil {
 				t.Fatal(err)
 			}
-			s.settle()
+			s.cleanUp()
 		}
 
 		total := (s.file.size - before) * friends.MaxAccounts

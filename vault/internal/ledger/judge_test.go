@@ -61,6 +61,7 @@ func TestJudge(t *testing.T) {
 	stolen := o.card
 	_, renewed, _ := ed25519.GenerateKey(nil)
 	first, firstCard := o.put(o.record(5, element())), o.put(protocol.NewCardPart(o.key, stolen, 1))
+
 	var b Account
 	step := func(what string, command any, want bool) {
 		t.Helper()
@@ -69,10 +70,12 @@ func TestJudge(t *testing.T) {
 			t.Fatalf("%s: accepted is %v, want %v", what, got, want)
 		}
 	}
+
 	e := element()
 	step("a guess at an empty account", o.guess(protocol.At{}, e), false)
 	step("a card without a record", firstCard, true)
 	step("the first record", first, true)
+
 	at := protocol.At{5, 1, 0}
 	step("a guess", o.guess(at, e), true)
 	step("the same guess", o.guess(at, e), false)
@@ -81,23 +84,28 @@ func TestJudge(t *testing.T) {
 	other := o.guess(at, element())
 	other.Element = element()
 	step("a guess with a changed element", other, false)
+
 	step("metadata", o.put(o.part(protocol.KindMetadata, 7, make([]byte, protocol.MetadataSize))), true)
 	if len(b.Guesses) != 1 {
 		t.Fatal("metadata clears guesses")
 	}
+
 	step("a renewed record", o.put(o.record(6, element())), true)
 	step("a guess at a record that has not arrived", o.guess(protocol.At{7, 1, 0}, element()), true)
 	for range 8 {
 		step("more guesses", o.guess(at, element()), true)
 	}
 	step("the eleventh guess", o.guess(at, element()), false)
+
 	step("the first record again", first, false)
 	forged := o.put(o.record(7, element()))
 	forged.Part.Sig[0] ^= 1
 	step("a forged record", forged, false)
 	step("the record of another owner", newOwner().put(o.record(7, element())), false)
+
 	step("the next reset", o.put(o.part(protocol.KindReset, 2, nil)), true)
 	step("an old guess", o.guess(at, e), false)
+
 	step("a new card", o.put(protocol.NewCardPart(o.key, renewed, 2)), true)
 	step("the old card again", firstCard, false)
 	step("a machine that does not know the new card clears guesses", o.put(o.part(protocol.KindReset, 3, nil)), true)
@@ -105,6 +113,7 @@ func TestJudge(t *testing.T) {
 	step("the stolen card with new numbers", o.guess(protocol.At{5, 2, 3}, element()), false)
 	o.card = renewed
 	step("the new card", o.guess(protocol.At{5, 2, 3}, element()), true)
+
 	step("deleting the account", o.put(o.part(protocol.KindRecord, 9, nil)), true)
 	step("the first record after the deletion", first, false)
 }
@@ -121,10 +130,12 @@ func TestServersAgree(t *testing.T) {
 		o.put(protocol.NewCardPart(o.key, cards[0], 1)), o.put(protocol.NewCardPart(o.key, cards[1], 2)),
 		o.put(o.part(protocol.KindReset, 1, nil)), o.put(o.part(protocol.KindReset, 2, nil)), o.put(o.part(protocol.KindReset, 3, nil)),
 	}
+
 	var elements []protocol.Element
 	for range 12 {
 		elements = append(elements, element())
 	}
+
 	for range 50 {
 		servers := [2]Account{}
 		var took [2][]*protocol.Put
@@ -133,7 +144,8 @@ func TestServersAgree(t *testing.T) {
 			for range 12 {
 				p := puts[rand.IntN(len(puts))]
 				next, ok := Standard.Judge(o.id, servers[i], p)
-				if servers[i] = next; ok {
+				servers[i] = next
+				if ok {
 					took[i] = append(took[i], p)
 				}
 				for _, o.card = range cards {
@@ -147,6 +159,7 @@ func TestServersAgree(t *testing.T) {
 				t.Fatalf("%d guesses after %d puts", counted, len(took[i]))
 			}
 		}
+
 		for i := range servers {
 			for _, p := range took[1-i] {
 				servers[i], _ = Standard.Judge(o.id, servers[i], p)
@@ -179,7 +192,10 @@ func TestGuessesWhileRecordSpreads(t *testing.T) {
 			}
 		}
 	}
-	if a, b, c := servers[0].Guesses, servers[1].Guesses, servers[2].Guesses; len(a) != 10 || !slices.Equal(a, b) || !slices.Equal(a, c) {
+	a := servers[0].Guesses
+	b := servers[1].Guesses
+	c := servers[2].Guesses
+	if len(a) != 10 || !slices.Equal(a, b) || !slices.Equal(a, c) {
 		t.Error("the servers have not counted the same ten guesses")
 	}
 }

@@ -169,7 +169,7 @@ func (s *server) answer(g *protocol.Guess) protocol.Reason {
 	return 0
 }
 
-func (s *server) settle() {
+func (s *server) cleanUp() {
 	s.t.Helper()
 	if err := s.CleanUp(s.t.Context()); err != nil {
 		s.t.Fatal(err)
@@ -179,6 +179,7 @@ func (s *server) settle() {
 func TestTenGuessesAndNoMore(t *testing.T) {
 	s, o := newServer(t), newOwner()
 	public := s.register(o, 5)
+
 	var typed []protocol.Element
 	for i := range 12 {
 		typed = append(typed, element())
@@ -194,19 +195,22 @@ func TestTenGuessesAndNoMore(t *testing.T) {
 		}
 		s.restart() // as after kill -9: nothing is lost and nothing is counted twice
 	}
+
 	before, err := s.Answer(t.Context(), o.guess(protocol.At{5, 1, 0}, typed[9]))
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.settle()
+	s.cleanUp()
 	if _, ok := s.keys.scalars[public]; ok {
 		t.Error("the key survives ten guesses")
 	}
+
 	s.restart()
 	after, err := s.Answer(t.Context(), o.guess(protocol.At{5, 1, 0}, typed[9]))
 	if err != nil || *after != *before {
 		t.Errorf("the answer to the tenth guess was not written down: %v", err)
 	}
+
 	s.put(o, o.part(protocol.KindReset, 1, nil))
 	if got := s.guess(o, typed[9]); got != protocol.NoKey {
 		t.Errorf("a new reset after the key was destroyed: %v", got)
@@ -232,14 +236,16 @@ func TestKeySurvivesUntilAnswersAreWritten(t *testing.T) {
 		t.Fatal("the key was destroyed before the answers were written")
 	}
 	s.restart()
-	s.settle()
+	s.cleanUp()
 	if _, ok := s.keys.scalars[public]; ok {
 		t.Error("the key survives ten guesses after a restart")
 	}
 }
 
 func TestOneAccountDoesNotHoldUpOthers(t *testing.T) {
-	s, broken, o := newServer(t), newOwner(), newOwner()
+	s := newServer(t)
+	broken := newOwner()
+	o := newOwner()
 	delete(s.keys.scalars, s.register(broken, 5)) // the HSM cannot use the key any more
 	for range 10 {
 		s.order(broken, broken.guess(protocol.At{5, 1, 0}, element()))
@@ -318,14 +324,18 @@ func TestNewRecordDestroysOlderKeys(t *testing.T) {
 		}
 		return a.Public
 	}
+
 	e := element()
-	abandoned, second, later := request(7, element()), request(7, e), request(9, element())
+	abandoned := request(7, element())
+	second := request(7, e)
+	later := request(9, element())
 	if request(7, e) != second {
 		t.Error("a repeated key request makes another key")
 	}
+
 	s.put(o, o.record(7, second))
 	s.restart()
-	s.settle()
+	s.cleanUp()
 	for name, c := range map[string]struct {
 		public protocol.Element
 		kept   bool
@@ -334,6 +344,7 @@ func TestNewRecordDestroysOlderKeys(t *testing.T) {
 			t.Errorf("the %s key: kept is %v, want %v", name, kept, c.kept)
 		}
 	}
+
 	var r *protocol.Refusal
 	if _, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 7, element())); !errors.As(err, &r) || r.Reason != protocol.Stale {
 		t.Errorf("a key for a record that exists: %v", err)
@@ -376,12 +387,14 @@ func TestInterruptedWrite(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.guess(o, element())
 	s.Close()
 	longer, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, size := range []int{len(whole) + 1, len(whole) + headerSize, len(longer) - 1} {
 		if err := os.WriteFile(path, longer[:size], 0o600); err != nil {
 			t.Fatal(err)
@@ -391,6 +404,7 @@ func TestInterruptedWrite(t *testing.T) {
 			t.Errorf("cut at %d of %d: %d guesses, %v", size, len(longer), len(b.Guesses), err)
 		}
 	}
+
 	s.Close()
 	longer[100] ^= 1
 	if err := os.WriteFile(path, longer, 0o600); err != nil {
@@ -431,6 +445,7 @@ func TestChangesOfADayAreLimited(t *testing.T) {
 		}
 		return nil
 	}
+
 	if err := puts(1, maxChanges-2); err != nil { // register has made a record and a card
 		t.Fatal(err)
 	}
@@ -438,16 +453,20 @@ func TestChangesOfADayAreLimited(t *testing.T) {
 	if err := puts(maxChanges, maxChanges); !errors.As(err, &r) || r.Reason != protocol.Busy {
 		t.Errorf("change %d of a day: %v", maxChanges+1, err)
 	}
+
 	for n := 2; n <= maxNewKeys+1; n++ {
 		_, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 6, element()))
 		if refused := errors.Is(err, errChanges); refused != (n > maxNewKeys) {
 			t.Fatalf("key %d of a day: %v", n, err)
 		}
 	}
+
 	size := s.file.size
-	if s.Apply([]*protocol.Puts{{Owner: protocol.Public(o.key), Parts: []protocol.Part{o.part(protocol.KindReset, maxChanges, nil)}}}); s.file.size > size {
+	s.Apply([]*protocol.Puts{{Owner: protocol.Public(o.key), Parts: []protocol.Part{o.part(protocol.KindReset, maxChanges, nil)}}})
+	if s.file.size > size {
 		t.Error("a hostile server can fill the ledger through the log")
 	}
+
 	s.ahead += 24 * time.Hour
 	if err := puts(maxChanges, maxChanges); err != nil {
 		t.Errorf("on the next day: %v", err)
@@ -464,9 +483,9 @@ func TestRecordBeforeCard(t *testing.T) {
 		s.guess(o, element())
 	}
 	s.guess(o, e)
-	s.settle()
+	s.cleanUp()
 	s.register(o, 6)
-	s.settle()
+	s.cleanUp()
 	if old, again := s.answer(o.guess(protocol.At{5, 1, 0}, e)), s.guess(o, e); old != protocol.Stale || again != protocol.Spent {
 		t.Errorf("a guess after the new record: %v, %v", old, again)
 	}
@@ -479,7 +498,9 @@ func TestRecordBeforeCard(t *testing.T) {
 // A thief repeats a counted guess. The answer needs neither the HSM nor the turn of the account, so the owner need not
 // wait.
 func TestRepeatedGuess(t *testing.T) {
-	s, o, e := newServer(t), newOwner(), element()
+	s := newServer(t)
+	o := newOwner()
+	e := element()
 	s.register(o, 5)
 	s.guess(o, e)
 	s.keys.fail = errors.New("the HSM is busy")
@@ -537,7 +558,7 @@ func TestOwnerClearsGuessesWhileKeyIsDestroyed(t *testing.T) {
 			t.Error("the server tells the owner that it has the key")
 		}
 	}
-	s.settle()
+	s.cleanUp()
 	if must(s.State(t.Context(), o.id)).Key || len(s.keys.scalars) > 0 {
 		t.Error("the key survives")
 	}

@@ -46,7 +46,10 @@ func TestManyAccounts(t *testing.T) {
 
 // start runs a server, and asks it for the last account.
 func start(t *testing.T, dir string, accounts int) {
-	m, program, address := testuser.New(t), testuser.Program(t, "coffer-vault"), testuser.FreeAddress(t)
+	m := testuser.New(t)
+	program := testuser.Program(t, "coffer-vault")
+	address := testuser.FreeAddress(t)
+
 	args := []string{"up", "--foreground", "--dir", m.Path("data"), "--listen", address}
 	server := m.Start(program, args...) // a server with a ledger makes no new keys
 	server.Until("the server answers", func() bool { return m.Succeeds(program, "up", "--dir", m.Path("data")) })
@@ -54,6 +57,7 @@ func start(t *testing.T, dir string, accounts int) {
 	if err := os.Rename(filepath.Join(dir, "ledger"), m.Path("data", "ledger")); err != nil {
 		t.Fatal(err)
 	}
+
 	server = m.Start(program, args...)
 	begin := time.Now()
 	c := &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(nil), DisableKeepAlives: true}}
@@ -68,6 +72,7 @@ func start(t *testing.T, dir string, accounts int) {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
+
 	used := bench.Used(server)
 	t.Logf("%d accounts: the server answers after %v, with %.1f s of processor time and %.0f MiB",
 		accounts, time.Since(begin).Round(time.Millisecond), used.CPU, used.Peak)

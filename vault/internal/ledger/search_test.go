@@ -44,7 +44,7 @@ type modelServer struct {
 type modelState struct {
 	servers                  [2]modelServer
 	requests                 uint8
-	record, card, round      uint8 // highest that the owner has signed, plus 1
+	record, card, reset      uint8 // highest that the owner has signed, plus 1
 	confirmed, cardConfirmed uint8 // highest that two servers have reported to the owner, plus 1
 	fault                    string
 }
@@ -169,63 +169,74 @@ func (m *model) next(s modelState, add func(modelState)) {
 			add(t)
 		}
 	}
+
 	entered := false // the right password was entered once
 	for i := range s.servers {
 		for v := range forged / perView {
 			entered = entered || s.servers[i].counted>>(v*perView)&1 != 0
 		}
 	}
+
 	for q := range requestNumbers {
-		if q == 0 || s.confirmed > 0 && s.requests>>(q-1)&1 != 0 {
+		if q == 0 || (s.confirmed > 0 && s.requests>>(q-1)&1 != 0) {
 			do(func(t *modelState) { t.requests |= 1 << q })
 		}
 	}
 	if s.record < records && s.servers[0].keys&s.servers[1].keys>>recordKeys[s.record]&1 != 0 {
 		do(func(t *modelState) { t.record, t.card = t.record+1, max(t.card, 1) })
 	}
-	if entered && s.round < m.rounds {
-		do(func(t *modelState) { t.round++ })
+	if entered && s.reset < m.rounds {
+		do(func(t *modelState) { t.reset++ })
 	}
 	if s.confirmed > 0 {
 		do(func(t *modelState) { t.card = cards })
 	}
+
 	for i := range s.servers {
-		n := &s.servers[i]
-		b := m.account(n)
-		if n.numbers[0] == s.record {
-			do(func(t *modelState) { t.confirmed = s.record })
-		}
-		if n.numbers[1] == cards {
-			do(func(t *modelState) { t.cardConfirmed = cards })
-		}
-		for q, number := range requestNumbers {
-			if s.requests>>q&1 != 0 && number > b.Numbers[0] && (n.keys|n.ended)>>q&1 == 0 {
-				do(func(t *modelState) { t.servers[i].keys |= 1 << q })
-			}
-		}
-		for kind, highest := range [3]uint8{s.record, s.card, s.round} {
-			for place := range int(highest) {
-				do(func(t *modelState) { m.judge(&t.servers[i], b, m.puts[kind][place], kind, place) })
-			}
-		}
-		do(func(t *modelState) {
-			if m.judge(&t.servers[i], b, m.lie, 0, 0) {
-				t.fault = "a forged put is accepted"
-			}
-		})
-		for g, guess := range m.guesses {
-			v := g / perView
-			signed := v%records < int(s.confirmed) && v/records%cards < int(s.card) && v/records/cards <= int(s.round)
-			if signed || g >= forged {
-				do(func(t *modelState) { m.judge(&t.servers[i], b, guess, 0, 0) })
-			}
-		}
-		do(func(t *modelState) {
-			if fault := m.cleanUp(&t.servers[i]); fault != "" {
-				t.fault = fault
-			}
-		})
+		m.serverSteps(&s, i, do)
 	}
+}
+
+// serverSteps calls do with each step that involves server i.
+func (m *model) serverSteps(s *modelState, i int, do func(step func(t *modelState))) {
+	n := &s.servers[i]
+	b := m.account(n)
+	if n.numbers[0] == s.record {
+		do(func(t *modelState) { t.confirmed = s.record })
+	}
+	if n.numbers[1] == cards {
+		do(func(t *modelState) { t.cardConfirmed = cards })
+	}
+
+	for q, number := range requestNumbers {
+		if s.requests>>q&1 != 0 && number > b.Numbers[0] && (n.keys|n.ended)>>q&1 == 0 {
+			do(func(t *modelState) { t.servers[i].keys |= 1 << q })
+		}
+	}
+
+	for kind, highest := range [3]uint8{s.record, s.card, s.reset} {
+		for place := range int(highest) {
+			do(func(t *modelState) { m.judge(&t.servers[i], b, m.puts[kind][place], kind, place) })
+		}
+	}
+	do(func(t *modelState) {
+		if m.judge(&t.servers[i], b, m.lie, 0, 0) {
+			t.fault = "a forged put is accepted"
+		}
+	})
+
+	for g, guess := range m.guesses {
+		v := g / perView
+		signed := v%records < int(s.confirmed) && v/records%cards < int(s.card) && v/records/cards <= int(s.reset)
+		if signed || g >= forged {
+			do(func(t *modelState) { m.judge(&t.servers[i], b, guess, 0, 0) })
+		}
+	}
+	do(func(t *modelState) {
+		if fault := m.cleanUp(&t.servers[i]); fault != "" {
+			t.fault = fault
+		}
+	})
 }
 
 // bad returns what is wrong in a state, or "". It first gives the honest servers the parts that they lack, as every
@@ -234,6 +245,7 @@ func (m *model) bad(s modelState) string {
 	if s.fault != "" || s.confirmed == 0 {
 		return s.fault
 	}
+
 	var newest [3]uint8
 	for _, n := range s.servers {
 		if int(n.count) > m.rules.Budget {
@@ -249,6 +261,7 @@ func (m *model) bad(s modelState) string {
 	if newest[1] < s.cardConfirmed {
 		return "a stolen card is back"
 	}
+
 	for _, n := range s.servers {
 		for kind, number := range newest {
 			if number > 0 {
@@ -308,6 +321,7 @@ func TestSearchNeedsEachGuard(t *testing.T) {
 		{"the budget", "if r.Spent(account) {", "if false {"},
 		{"keys for later records stay", "number > current", "false"},
 	}
+
 	source, err := os.ReadFile("judge.go")
 	if err != nil {
 		t.Fatal(err)
@@ -316,6 +330,7 @@ func TestSearchNeedsEachGuard(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for _, g := range guards[:exhaustive.Rounds(1, len(guards))] {
 		if strings.Count(string(source), g.code) != 1 {
 			t.Errorf("%s: judge.go does not contain %q once", g.name, g.code)
