@@ -76,7 +76,10 @@ func TestSchemas(t *testing.T) {
 	t.Chdir("../..")
 	const dir = "docs/json"
 	var comments infer.Reflector
-	for _, pkg := range []string{"cmd/coffer", "machine", "backup", "daemon", "keyring", "internal/config"} {
+	packages := []string{
+		"cmd/coffer", "machine", "backup", "daemon", "keyring", "internal/config", "internal/ignore", "internal/notify",
+	}
+	for _, pkg := range packages {
 		if err := comments.AddGoComments("coffer", pkg); err != nil {
 			t.Fatal(err)
 		}
