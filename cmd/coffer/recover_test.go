@@ -149,7 +149,7 @@ func TestRemovedTarget(t *testing.T) {
 		t.Errorf("got %q, %v", got, err)
 	}
 
-	// While the note names the missing target, it may have newer backups. The next check removes it.
+	// While the metadata names the missing target, it may have newer backups. The next check removes it.
 	hide(t, first)
 	newComputer(t).recovers(card, []string{"offline"})
 	old.coffer(exitOK, "friends")
@@ -163,7 +163,7 @@ func TestRemovedTarget(t *testing.T) {
 	newComputer(t).recovers(card, nil)
 }
 
-// Two machines with one key share the note. Each removes only its own targets.
+// Two machines with one key share the metadata. Each removes only its own targets.
 func TestNoteKeepsTargetsOfOthers(t *testing.T) {
 	v, old, other := testvault.New(t, 1), newComputer(t), newComputer(t)
 	card := old.setUp(v, t.TempDir())

@@ -291,7 +291,7 @@ func (a *app) dropFromMetadata(ctx context.Context, t *machine.Target) error {
 		return nil
 	}
 
-	// Another machine with the same key may have added it to the note.
+	// Another machine with the same key may have added it to the metadata.
 	if err := m.ClaimMetadata([]config.Target{t.Target}); err != nil {
 		return err
 	}
