@@ -83,6 +83,7 @@ func parse(t *testing.T, lines []string) []Backup {
 
 		for _, word := range words[2:] {
 			name, changed, _ := strings.Cut(word, "@")
+
 			switch {
 			case word == "checkpoint":
 				s.Incomplete = true
@@ -101,6 +102,7 @@ func parse(t *testing.T, lines []string) []Backup {
 				s.Settings = []byte("{}")
 			case word[0] == '+':
 				s.Sources = append(s.Sources, word[1:])
+
 			case word == "twin":
 				s.Root = all[i-1].Root
 			case word[0] == '=':
