@@ -11,8 +11,8 @@ import (
 	"coffer/proxy/objects"
 )
 
-// TestFollowDuringUpload: during a long upload, the endpoint answers other requests. It also does so if the backend does
-// not say whether another endpoint uses it. If another endpoint does, the answer is an error.
+// TestFollowDuringUpload: during a long upload, the endpoint answers other requests. It also does so if the backend
+// does not say whether another endpoint uses it. If another endpoint does, the answer is an error.
 func TestFollowDuringUpload(t *testing.T) {
 	for _, c := range []struct {
 		err    error
