@@ -232,13 +232,15 @@ func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) 
 			readable = append(readable, name)
 		}
 	}
-	chunkStore := v.repo.chunkStore
-	return chunkStore.EachIndex(ctx, readable, chunkStore.ReadIndex, func(_ pack.Name, index *pack.Index, err error) error {
+
+	visitIndex := func(_ pack.Name, index *pack.Index, err error) error {
 		if err != nil {
 			return err
 		}
 		return visit(index.Manifests)
-	})
+	}
+	chunkStore := v.repo.chunkStore
+	return chunkStore.EachIndex(ctx, readable, chunkStore.ReadIndex, visitIndex)
 }
 
 // problem records the first error of an object.
