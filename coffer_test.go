@@ -193,6 +193,10 @@ func TestTree(t *testing.T) {
 // importFaults returns the rules that a file in pkg breaks if it imports a package.
 func importFaults(pkg string, isTest bool, imported string) (faults []string) {
 	own, ours := strings.CutPrefix(imported, "coffer/")
+	if isTest && own == "test/need" {
+		// It imports only the standard library.
+		return nil
+	}
 	if within(pkg, "internal") && ours && !within(own, "internal") {
 		return []string{"internal imports nothing above it, not even in tests"}
 	}
@@ -273,25 +277,13 @@ func TestImportRules(t *testing.T) {
 	}
 }
 
-// TestNoSkips: no test may skip. A test that cannot run must fail.
+// TestNoSkips checks that only test/need skips tests, so that CI can turn each skip into a failure.
 func TestNoSkips(t *testing.T) {
-	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() || !strings.HasSuffix(path, "_test.go") || path == "coffer_test.go" {
-			return err
+	skip := regexp.MustCompile(`\b(t|tb|b|T|TB)\.Skip\(|\.(Skipf|SkipNow)\(`)
+	for _, file := range goFiles(t) {
+		if file.pkg() != "test/need" && skip.Match(file.source) {
+			t.Errorf("%s skips a test: say what it needs with the package test/need", file.name)
 		}
-		src, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		for i, line := range strings.Split(string(src), "\n") {
-			if strings.Contains(line, ".Skip(") || strings.Contains(line, ".SkipNow(") || strings.Contains(line, ".Skipf(") {
-				t.Errorf("%s:%d: a test must not skip itself", path, i+1)
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 

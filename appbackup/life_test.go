@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/backuptest"
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
@@ -164,6 +165,7 @@ func (d dyingDrive) Get(ctx context.Context, id string, offset, length int64) ([
 
 // A restore never replaces a file. So a file that has lost its content in a power cut would stay empty for ever.
 func TestPowerCutDuringRestore(t *testing.T) {
+	need.Disks(t)
 	drive := newCloud()
 	old, key := firstPhone(t, drive, nil)
 	old.addFile("video", randomText(1<<20))

@@ -20,6 +20,7 @@ import (
 	"coffer/backup/osfs"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
+	"coffer/test/need"
 )
 
 func TestBadExportMakesNoBackup(t *testing.T) {
@@ -458,6 +459,7 @@ func TestAcceptDamage(t *testing.T) {
 		must(t, damaged(sound.named(tuesday.ID)[0]).Restore(ctx, RestoreOptions{}))
 	})
 	t.Run("full phone", func(t *testing.T) {
+		need.Mounts(t)
 		p := unlockedPhone(t, sound.copy(), nil, key)
 		must(t, unix.Mount("tmpfs", p.config.Files, "tmpfs", 0, "size=64k"))
 		defer func() { must(t, unix.Unmount(p.config.Files, 0)) }()

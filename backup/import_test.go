@@ -12,11 +12,12 @@ import (
 
 	"coffer/internal/restic"
 	"coffer/test/testminio"
+	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/s3"
 )
 
-// runRestic runs the real restic in .cache/bin, which "make tools" installs.
+// runRestic runs the real restic in .cache/bin, which "make test-tools" installs.
 func runRestic(t *testing.T, env []string, args ...string) {
 	t.Helper()
 	runResticIn(t, "", env, args...)
@@ -24,9 +25,7 @@ func runRestic(t *testing.T, env []string, args ...string) {
 
 func runResticIn(t *testing.T, dir string, env []string, args ...string) {
 	t.Helper()
-	program, err := filepath.Abs("../.cache/bin/restic")
-	must(t, err)
-	cmd := exec.Command(program, append([]string{"-q"}, args...)...)
+	cmd := exec.Command(testuser.Program(t, "restic"), append([]string{"-q"}, args...)...)
 	cmd.Dir = dir
 	cmd.Env = append(append(os.Environ(), "RESTIC_PASSWORD=secret", "RESTIC_CACHE_DIR="+t.TempDir()), env...)
 	if out, err := cmd.CombinedOutput(); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -67,6 +68,8 @@ func TestMountPointDisappears(t *testing.T) {
 }
 
 func TestPoolLosesDisk(t *testing.T) {
+	need.FUSE(t)
+	need.Programs(t, "mergerfs")
 	if !testuser.Alone(t) {
 		return
 	}
@@ -103,6 +106,8 @@ func TestPoolLosesDisk(t *testing.T) {
 
 // A container sees a pool, but not its disks.
 func TestDeletionOnPoolWithInvisibleDisks(t *testing.T) {
+	need.FUSE(t)
+	need.Programs(t, "mergerfs")
 	if !testuser.Alone(t) {
 		return
 	}
@@ -143,6 +148,8 @@ func overwrite(t *testing.T, dir, name, content string) {
 }
 
 func TestChangeWithoutNewTime(t *testing.T) {
+	need.FUSE(t)
+	need.Programs(t, "bindfs")
 	if !testuser.Alone(t) {
 		return
 	}

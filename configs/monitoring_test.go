@@ -8,10 +8,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"coffer/test/need"
 )
 
 // Prometheus's own tool promtool tests the alerts, and parses the queries of the dashboards.
 func TestMonitoring(t *testing.T) {
+	need.Programs(t, "promtool")
 	run := func(args ...string) {
 		t.Helper()
 		cmd := exec.Command("promtool", args...)

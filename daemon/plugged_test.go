@@ -15,11 +15,13 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/seal"
+	"coffer/test/need"
 	storage "coffer/upstream/folder"
 )
 
 // TestPluggedIn backs up to a real file system on a loop device. It is mounted, unmounted, and mounted elsewhere.
 func TestPluggedIn(t *testing.T) {
+	need.Disks(t)
 	const uuid = "7c1f2a52-7f2b-4a53-9b0e-5d1c1f3a9e02"
 	run := func(name string, args ...string) string {
 		out, err := exec.Command(name, args...).CombinedOutput()

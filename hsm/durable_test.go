@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/miekg/pkcs11"
+
+	"coffer/test/need"
 )
 
 // TestMain runs a child of the kill tests when the environment says so.
@@ -165,6 +167,7 @@ func TestKilled(t *testing.T) {
 // TestProvisionKilled kills provisioning. Afterwards, there must be a complete token, or none, so that
 // provisioning can start again.
 func TestProvisionKilled(t *testing.T) {
+	need.SoftHSM(t)
 	made := 0
 	c := Config{Module: module, TokenLabel: "node", Durable: filepath.Join(t.TempDir(), "token"), RunDir: t.TempDir(), PIN: NewPIN()}
 	_, whole := killed(t, "provision", c, nil, 0)
@@ -242,6 +245,7 @@ func TestDamageRefused(t *testing.T) {
 // partition makes an empty SoftHSM token without a working copy, as for a real HSM.
 func partition(t *testing.T) func() Config {
 	t.Helper()
+	need.SoftHSM(t)
 	if err := (&Config{RunDir: t.TempDir()}).emptyCopy(); err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,8 @@ import (
 
 	"filippo.io/nistec"
 	"github.com/miekg/pkcs11"
+
+	"coffer/test/need"
 )
 
 const module = "/usr/lib/softhsm/libsofthsm2.so"
@@ -52,6 +54,7 @@ func provisioned(tb testing.TB) func() Config {
 // provision makes a token in dir that no other test uses.
 func provision(tb testing.TB, dir string) func() Config {
 	tb.Helper()
+	need.SoftHSM(tb)
 	pin := NewPIN()
 	c := Config{Module: module, TokenLabel: "node", Durable: filepath.Join(dir, "token"), RunDir: tb.TempDir()}
 	config := func() Config {

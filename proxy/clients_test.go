@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"coffer/test/need"
 )
 
 // shell runs client programs against an endpoint.
@@ -61,6 +63,7 @@ func (s *shell) try(name string, args ...string) (string, error) {
 
 // TestBoto3: the Python SDK with its defaults, over HTTP and over TLS.
 func TestBoto3(t *testing.T) {
+	need.Programs(t, "python3", "/usr/lib/python3/dist-packages/boto3")
 	t.Parallel()
 	for _, tls := range []bool{false, true} {
 		t.Run(map[bool]string{false: "http", true: "https"}[tls], func(t *testing.T) {

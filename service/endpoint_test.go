@@ -21,6 +21,7 @@ import (
 	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/machine/history"
+	"coffer/test/need"
 )
 
 // s3 runs an S3 client. Its environment variables contain the address of the endpoint and the access key.
@@ -66,9 +67,10 @@ func (m *computer) certificate() *x509.CertPool {
 	return pool
 }
 
-// TestTLS: real clients use TLS and HTTP/2. A new certificate applies without a restart, and an
+// TestEndpointOverTLS: real clients use TLS and HTTP/2. A new certificate applies without a restart, and an
 // incomplete one is ignored.
-func TestTLS(t *testing.T) {
+func TestEndpointOverTLS(t *testing.T) {
+	need.Programs(t, "aws")
 	m := newMachine(t)
 	m.config.Folders = nil
 	m.config.S3.TLSCert, m.config.S3.TLSKey = m.Path("tls.crt"), m.Path("tls.key")
@@ -137,6 +139,7 @@ func TestTLS(t *testing.T) {
 
 // TestBucketAsFolder: a backup saves a bucket, and a restore puts back the objects that the bucket has lost.
 func TestBucketAsFolder(t *testing.T) {
+	need.Programs(t, "curl")
 	m := newMachine(t)
 	m.config.Folders = []config.Folder{{Bucket: "photos", ScanOnly: true}}
 	free, err := net.Listen("tcp", "127.0.0.1:0") // the backup finds the port in the settings
@@ -183,6 +186,7 @@ func TestBucketAsFolder(t *testing.T) {
 
 // TestEndpointFollowsSettings: the endpoint is turned on, changed and turned off while the service runs.
 func TestEndpointFollowsSettings(t *testing.T) {
+	need.Programs(t, "aws")
 	m := newMachine(t)
 	on := m.config.S3
 	m.config.S3 = config.S3{}

@@ -30,6 +30,7 @@ import (
 	"coffer/machine"
 	"coffer/machine/sheet"
 	"coffer/seal"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/upstream"
@@ -362,6 +363,7 @@ func TestMetrics(t *testing.T) {
 // TestAddedTarget: a target that is added while the service runs has metrics, and the metrics of other targets stay.
 // The S3 endpoint still works.
 func TestAddedTarget(t *testing.T) {
+	need.Programs(t, "curl")
 	m := newMachine(t)
 	m.Write("docs/file", "x")
 	p := m.start()
@@ -418,6 +420,7 @@ func TestSwappedDisk(t *testing.T) {
 // TestReadOnlyDisk: Linux makes a disk read-only after an error. The status says so at once, because waiting does not
 // help.
 func TestReadOnlyDisk(t *testing.T) {
+	need.Mounts(t)
 	m := newMachine(t)
 	m.Write("docs/file", "x")
 	disk := m.Path("upstream")

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"coffer/internal/config"
+	"coffer/test/need"
 )
 
 // A stop ends the process before it returns, so the next service can start at once.
@@ -54,6 +55,7 @@ func TestSupervise(t *testing.T) {
 
 // TestAgent reads the file for macOS with another parser. Linux has no launchctl, so a script replaces it.
 func TestAgent(t *testing.T) {
+	need.Programs(t, "python3")
 	m := newMachine(t)
 	must(t, os.WriteFile(m.Path("launchctl"), []byte(`#!/bin/sh
 [ $1 = bootstrap ] && python3 -c 'import plistlib, sys

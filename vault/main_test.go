@@ -5,14 +5,10 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"coffer/hsm"
 	"coffer/ppss"
 	"coffer/test/testvault"
 	"coffer/vault/client"
@@ -20,25 +16,8 @@ import (
 	"coffer/vault/protocol"
 )
 
-func TestMain(m *testing.M) {
+func init() {
 	client.Cost, protocol.CardMemory = ppss.Argon{Time: 1, Memory: 64, Threads: 1}, 64
-	dir, err := os.MkdirTemp("", "token")
-	pin := hsm.NewPIN()
-	c := hsm.Config{Module: "/usr/lib/softhsm/libsofthsm2.so", TokenLabel: "test", Durable: filepath.Join(dir, "token"), RunDir: dir, PIN: slices.Clone(pin)}
-	if err == nil {
-		err = hsm.Provision(c)
-	}
-	c.PIN = pin
-	if err == nil {
-		testvault.Token, err = hsm.Open(c)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	code := m.Run()
-	os.RemoveAll(dir)
-	os.Exit(code)
 }
 
 const day = 24 * time.Hour

@@ -10,11 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/tree"
+	"coffer/test/need"
 )
 
 // TestHiddenOwner: in the sandbox of a user's service, the kernel shows "nobody" as the owner of other
 // users' files. A restore must not set this owner.
 func TestHiddenOwner(t *testing.T) {
+	need.Root(t)
+	need.Namespaces(t)
 	if file := os.Getenv("COFFER_TEST_FILE"); file != "" { // inside, see below
 		var st unix.Stat_t
 		if err := unix.Stat(file, &st); err != nil {

@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"coffer/backup/report"
+	"coffer/test/need"
 )
 
 // A restore says who owns the files of an account that this machine does not have. The test must run as root.
 func TestNewOwners(t *testing.T) {
+	need.Root(t)
 	const daemon, free = 1, 54321
 	for _, tt := range []struct {
 		name     string
@@ -49,6 +51,7 @@ func TestNewOwners(t *testing.T) {
 
 // The folder of the backup gets its owner by name, like the files in it. The test must run as root.
 func TestOwnerOfTopFolder(t *testing.T) {
+	need.Root(t)
 	const daemon, free = 1, 54321
 	f := newFixture(t)
 	must(t, os.Chown(f.dir, free, 0))
@@ -72,6 +75,7 @@ func TestOwnerOfTopFolder(t *testing.T) {
 
 // A copy of one file says nothing about the owner of its folder, which is not restored. The test must run as root.
 func TestOwnerOfStrippedFolder(t *testing.T) {
+	need.Root(t)
 	const free = 54321
 	f := newFixture(t)
 	f.write(map[string]string{"shared/diary": "dear"})

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
@@ -19,6 +20,9 @@ func disks(t *testing.T) []string {
 	if os.Geteuid() != 0 {
 		return []string{t.TempDir()}
 	}
+	need.Disks(t)
+	need.FUSE(t)
+	need.Programs(t, "bindfs", "mkfs.exfat", "mount.exfat-fuse")
 	testuser.LockDisks(t)
 	dir := t.TempDir()
 	testuser.Shell(t, dir, `mkdir disk real links; bindfs real links >/dev/null 2>&1

@@ -22,6 +22,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/tree"
 	"coffer/seal"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/upstream"
@@ -240,9 +241,7 @@ func TestLinkedFileChangedBetweenNames(t *testing.T) {
 // If a disk that is mounted below the target loses data, the restore fails. This disk is larger than the space that its
 // image may use.
 func TestMountedDiskLosesData(t *testing.T) {
-	if os.Geteuid() != 0 {
-		return // only root can mount a disk
-	}
+	need.Disks(t)
 	f := newFixture(t)
 	large := make([]byte, 8<<20)
 	for i := range large {

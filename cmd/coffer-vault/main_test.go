@@ -15,6 +15,7 @@ import (
 
 	"coffer/hsm/keystore"
 	"coffer/ppss"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/vault/client"
@@ -46,6 +47,7 @@ func newMachine(t *testing.T, name string) *machine {
 
 func prepareMachine(t *testing.T, name string) *machine {
 	t.Helper()
+	need.SoftHSM(t)
 	dir, err := os.MkdirTemp("", "vault") // short enough for a socket
 	must(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })

@@ -10,6 +10,7 @@ import (
 
 	"coffer/hsm/keystore"
 	"coffer/ppss"
+	"coffer/test/need"
 	"coffer/test/testtoken"
 	"coffer/test/testuser"
 	"coffer/vault/client"
@@ -273,6 +274,7 @@ func TestDownWithUnpluggedHSM(t *testing.T) {
 
 // An attacker in the server changes its settings and files. Root's commands must not give him more rights.
 func TestServerCannotBecomeRoot(t *testing.T) {
+	need.Root(t)
 	t.Parallel()
 	m := prepareMachine(t, "Anna")
 	for _, device := range []string{"/dev/sdzz", "/dev/tpmrm9\nExecStartPre=+/bin/sh", m.Path("tpmrm0")} {

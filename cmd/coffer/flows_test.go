@@ -19,6 +19,7 @@ import (
 	"coffer/backup"
 	"coffer/machine"
 	"coffer/machine/history"
+	"coffer/test/need"
 	"coffer/test/testsqlite"
 	"coffer/test/testssh"
 	"coffer/test/testuser"
@@ -704,6 +705,8 @@ func TestFolders(t *testing.T) {
 
 // "coffer skip" lists the btrfs snapshots that backups leave out.
 func TestSkipListsSnapshots(t *testing.T) {
+	need.Disks(t)
+	need.Programs(t, "mkfs.btrfs")
 	testuser.LockDisks(t)
 	p := ready(t)
 	testuser.Shell(t, p.home, "mkdir disk; truncate -s 128M image; mkfs.btrfs -q image; mount -o loop image disk")

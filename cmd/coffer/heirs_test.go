@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"coffer/internal/ask"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -16,6 +17,9 @@ import (
 type portable struct{ program, disk string }
 
 func newPortable(t *testing.T) portable {
+	need.Disks(t)
+	need.FUSE(t)
+	need.Programs(t, "mkfs.exfat", "mount.exfat-fuse")
 	m := testuser.New(t)
 	m.Write("bin/restore/READ ME.txt", "How to restore")
 	m.Sh("ln " + testuser.Program(t, "coffer") + " bin/coffer || cp " + testuser.Program(t, "coffer") + " bin/coffer")
@@ -42,6 +46,7 @@ var firstNumber = regexp.MustCompile(`Number 1 +(\d{3} \d{3})`)
 // numberOn returns number 1 of a sheet.
 func (p *person) numberOn(sheet ask.Paper) string {
 	p.t.Helper()
+	need.Programs(p.t, "pdftotext")
 	cmd := testuser.New(p.t).Command("pdftotext", "-layout", "-", "-")
 	cmd.Stdin = strings.NewReader(string(sheet.PDF))
 	text, err := cmd.Output()

@@ -7,10 +7,13 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"coffer/test/need"
 )
 
 // mandoc finds no mistake, and every command has a page.
 func TestManual(t *testing.T) {
+	need.Programs(t, "mandoc")
 	dir := t.TempDir()
 	p := newPerson(t)
 	p.run(exitOK, "man", dir)

@@ -14,6 +14,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/test/testvault"
@@ -118,6 +119,7 @@ func TestRecoveryWaitsForDisk(t *testing.T) {
 // withoutPrivileges returns a person at a desktop who may not read the files of other users. Root without its
 // privileges plays her. The first call of pkexec only records its command, as if she had closed its window.
 func withoutPrivileges(t *testing.T, usb *testuser.Disk) *person {
+	need.Mounts(t)
 	p := newPerson(t)
 	p.write("programs/pkexec", `#!/bin/sh
 test -e ~/asked && exit

@@ -14,6 +14,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine/setup"
 	"coffer/seal"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
@@ -23,6 +24,7 @@ import (
 // withSystemd lets the person's commands find a systemd whose systemctl runs a shell script.
 func (p *person) withSystemd(systemctl string) *person {
 	p.t.Helper()
+	need.Mounts(p.t)
 	dir := p.t.TempDir()
 	testfiles.Must(p.t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\n"+systemctl+"\n"), 0o700))
 	p.env = append(p.env, "PATH="+dir+":"+os.Getenv("PATH"))

@@ -7,12 +7,14 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
 
 // On Linux, the browser gets a link as its argument. All users can see that link, so it works only for its own user.
 func TestBrowserGetsOwnLink(t *testing.T) {
+	need.Root(t)
 	old, p := ready(t), newPerson(t)
 	old.saves("dear")
 	p.write("programs/xdg-open", "#!/bin/sh\necho \"$1\" > ~/link.new && mv ~/link.new ~/link\n")

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"coffer/test/need"
 )
 
 const uuid = "0b5e1a52-7f2b-4a53-9b0e-5d1c1f3a9e01"
@@ -28,6 +30,7 @@ func run(t *testing.T, name string, args ...string) string {
 // TestPlugged mounts a real file system on a loop device in two places, one after
 // the other: the disk is found by its UUID, and each change is reported.
 func TestPlugged(t *testing.T) {
+	need.Disks(t)
 	image := filepath.Join(t.TempDir(), "disk.img")
 	run(t, "truncate", "-s", "16M", image)
 	run(t, "mkfs.ext4", "-q", "-U", uuid, "-L", "Backup", image)
@@ -78,6 +81,8 @@ func TestPlugged(t *testing.T) {
 
 // Partitions, bind mounts and subvolumes are on the drive that contains them. A file system may span two drives.
 func TestDrives(t *testing.T) {
+	need.Disks(t)
+	need.Programs(t, "mkfs.btrfs")
 	dir := t.TempDir()
 	sh := func(script string) string { return run(t, "bash", "-euc", `cd "$0"; `+script, dir) }
 	var loops []string

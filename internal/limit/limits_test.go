@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// TestWindows: a limit applies only at its hours, which may include midnight.
-func TestWindows(t *testing.T) {
+// TestTimeWindows: a limit applies only at its hours, which may include midnight.
+func TestTimeWindows(t *testing.T) {
 	day := Window{From: 8 * time.Hour, To: 18 * time.Hour}
 	night := Window{From: 22 * time.Hour, To: 6 * time.Hour}
 	for _, tt := range []struct {

@@ -11,11 +11,13 @@ import (
 	"github.com/godbus/dbus/v5"
 
 	"coffer/internal/config"
+	"coffer/test/need"
 )
 
 // sessionBus starts a real bus and returns its address.
 func sessionBus(t *testing.T) string {
 	t.Helper()
+	need.Programs(t, "dbus-daemon")
 	cmd := exec.Command("dbus-daemon", "--session", "--nofork", "--nopidfile", "--print-address")
 	out, err := cmd.StdoutPipe()
 	if err != nil {

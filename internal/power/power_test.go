@@ -13,6 +13,7 @@ import (
 	"github.com/godbus/dbus/v5/prop"
 
 	"coffer/internal/config"
+	"coffer/test/need"
 )
 
 // plug replaces the power supplies of this machine.
@@ -75,6 +76,7 @@ func TestBattery(t *testing.T) {
 
 // TestMetered asks a NetworkManager of our own over a real bus.
 func TestMetered(t *testing.T) {
+	need.Programs(t, "dbus-daemon")
 	cmd := exec.Command("dbus-daemon", "--session", "--nofork", "--nopidfile", "--print-address")
 	out, err := cmd.StdoutPipe()
 	if err != nil {

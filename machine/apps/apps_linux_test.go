@@ -11,11 +11,14 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/ignore"
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
 // A user or a container plants the files of a server, and starts a process with the name of one.
 func TestPlantedServer(t *testing.T) {
+	need.Root(t)
+	need.Programs(t, "python3")
 	for _, c := range []struct {
 		name, plant, root string
 		want              int

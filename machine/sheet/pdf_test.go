@@ -13,6 +13,7 @@ import (
 
 	"coffer/keyring"
 	"coffer/seal"
+	"coffer/test/need"
 )
 
 // usualSheet returns a sheet with a disk, a bucket, a server and three friends.
@@ -37,6 +38,7 @@ const testCode = "NHNW-EQN4-RREV-F157"
 // readPDF returns a file with pdf, and its text.
 func readPDF(t *testing.T, pdf []byte, err error) (file, text string) {
 	t.Helper()
+	need.Programs(t, "pdftotext")
 	must(t, err)
 	file = filepath.Join(t.TempDir(), "sheet.pdf")
 	must(t, os.WriteFile(file, pdf, 0o600))
@@ -56,6 +58,7 @@ func hasAll(t *testing.T, text string, phrases ...string) {
 
 // The page contains the key as text and as a QR code. Both can be read.
 func TestSheet(t *testing.T) {
+	need.Programs(t, "zbarimg")
 	key := seal.NewKey()
 	s := usualSheet()
 	pdf, err := s.KeyPDF(key)
@@ -166,6 +169,7 @@ func TestSheetsFitBothPapers(t *testing.T) {
 
 // The longest answers fit on one page. Letters that the font lacks become a line.
 func TestHeirPage(t *testing.T) {
+	need.Programs(t, "pdftotext")
 	long := func(n int) string { return strings.Repeat("Hanne ", n)[:n] }
 	h := HeirPage{Owner: long(20), People: []string{"Ju\u0308rgen, 030", "Łucja, 040", long(60)}, Place: long(200), Folders: []string{"coffer"}}
 	pdf, err := h.PDF(keyring.HeirSheet{3 << 14})

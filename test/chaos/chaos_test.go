@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"coffer/ppss"
+	"coffer/test/need"
 	"coffer/test/testuser"
 	"coffer/vault/client"
 	"coffer/vault/node"
@@ -27,6 +28,8 @@ import (
 )
 
 var rounds = flag.Int("rounds", 1, "how often TestFaults causes each fault")
+
+func canIsolate() bool { return need.HasNamespaces() && need.Installed("ip") }
 
 func TestMain(m *testing.M) {
 	if dir := os.Getenv(hostileEnv); dir != "" {
@@ -41,6 +44,11 @@ func TestMain(m *testing.M) {
 
 	protocol.CardMemory = 64
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	if !canIsolate() {
+		// Each test says what is missing.
+		os.Exit(m.Run())
+	}
+
 	status, done, err := Isolate()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "chaos:", err)
@@ -69,6 +77,9 @@ var key = [32]byte{1}
 // newVault forms a vault as people do, and sets the password "right".
 func newVault(t *testing.T, names ...string) *vault {
 	t.Helper()
+	need.Namespaces(t)
+	need.SoftHSM(t)
+	need.Programs(t, "ip")
 	v, program := &vault{t: t, dir: t.TempDir()}, testuser.Program(t, "coffer-vault")
 	for i, name := range names {
 		s := NewServer(t, name, i+1)

@@ -10,11 +10,14 @@ import (
 	"coffer/daemon/daemontest"
 	computer "coffer/machine"
 	"coffer/test/exhaustive"
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
 // newServerMachine returns a machine that is set up, and whose home folder other users can enter.
 func newServerMachine(t *testing.T) *machine {
+	need.Root(t)
+	need.Programs(t, "/usr/lib/postgresql")
 	m := newMachine(t)
 	bin, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	m.Env = append(m.Env, "PATH="+strings.Join(append(bin, filepath.Dir(testuser.Program(t, "coffer")), "/usr/bin", "/usr/sbin"), ":"))

@@ -3,6 +3,8 @@ package e2e
 import (
 	"strings"
 	"testing"
+
+	"coffer/test/need"
 )
 
 // diskFull runs in a shell with its own mounts. FULL is a folder on a disk of 6 MB.
@@ -37,6 +39,7 @@ diff -r was first/src
 // The disk of the backups, the cache or the state is full. coffer explains it, nothing is damaged, and
 // backups continue when there is room again.
 func TestDiskFull(t *testing.T) {
+	need.Namespaces(t)
 	t.Parallel()
 	for where, tt := range map[string]struct {
 		folder string

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testminio"
 	"coffer/test/testssh"
 )
@@ -52,6 +53,7 @@ var lateBackends = map[string]func(*testing.T) lateBackend{
 		return lateBackend{address: "sftp://" + server.Address + dir, dir: dir, env: env, late: &lateFiles{t: t, dir: dir}}
 	},
 	"rclone": func(t *testing.T) lateBackend {
+		need.Programs(t, "/usr/bin/rclone")
 		dir := t.TempDir()
 		env := []string{"RCLONE_CONFIG_DISK_TYPE=local"}
 		return lateBackend{address: "rclone:disk:" + dir, dir: dir, env: env, late: &lateFiles{t: t, dir: dir}}

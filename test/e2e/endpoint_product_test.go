@@ -9,6 +9,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/internal/config"
+	"coffer/test/need"
 	"coffer/test/testssh"
 	"coffer/test/testuser"
 )
@@ -29,6 +30,7 @@ func TestEndpointOnRemoteTargets(t *testing.T) {
 		testRemoteEndpoint(t, "sftp://"+server.Address+dir, dir, "PATH="+server.Path)
 	})
 	t.Run("rclone", func(t *testing.T) {
+		need.Programs(t, "/usr/bin/rclone")
 		dir := t.TempDir()
 		testRemoteEndpoint(t, "rclone:disk:"+dir, dir, "RCLONE_CONFIG_DISK_TYPE=local")
 	})
@@ -222,6 +224,8 @@ func TestContainerRefuses(t *testing.T) {
 
 // A new container writes nothing to an empty target until the user confirms it, because its disk may not be mounted.
 func TestContainerWithUnmountedDisk(t *testing.T) {
+	need.Mounts(t)
+	need.Programs(t, "ip")
 	t.Parallel()
 	m := newMachine(t)
 	m.Sh("mkdir objects backup volume; coffer container key >paper.key")

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 
 	"github.com/minio/minio-go/v7"
@@ -16,6 +17,7 @@ import (
 // The program aws stores a large file, and reads it after the service was killed. The backend contains neither its name
 // nor its content.
 func TestAWSCopy(t *testing.T) {
+	need.Programs(t, "aws")
 	overBackends(t, func(t *testing.T, up testBackend) {
 		m, film := newMachine(t, up.env...), random(20<<20) // aws sends three parts
 		m.setUpS3(up.target)

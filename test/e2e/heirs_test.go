@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"coffer/test/need"
 )
 
 // parent is a machine with an installed coffer and the folder "docs". Its target is the exFAT disk "PHOTOS".
@@ -73,6 +75,7 @@ func (m parent) restores(disk, name string, a, b []string) bool {
 
 // TestHeirs follows the sheets through their life, with a second disk that is sometimes away.
 func TestHeirs(t *testing.T) {
+	need.Programs(t, "pdftotext")
 	t.Parallel()
 	m := newParent(t)
 	const cake = "Recipes/cake.md"

@@ -15,6 +15,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"golang.org/x/sys/unix"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
@@ -206,6 +207,7 @@ func (l *laptop) onlyLooks(lines []string) {
 
 // The script of coffer.app starts the page only in Applications, and does not wait for it.
 func TestAppLauncher(t *testing.T) {
+	need.Programs(t, "python3")
 	t.Parallel()
 	m := testuser.New(t)
 	source, err := os.Getwd()

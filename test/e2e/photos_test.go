@@ -25,6 +25,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
@@ -57,6 +58,7 @@ func (c chromium) picture(width int) ([]byte, error) {
 const wideWindow, tallWindow = 1280, 1000
 
 func TestPhotosInChromium(t *testing.T) {
+	need.Programs(t, "chromium")
 	t.Parallel()
 	ctx := browse(t)
 	must(t, chromedp.Do(ctx, chromedp.EmulateViewport(wideWindow, tallWindow)))

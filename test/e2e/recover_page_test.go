@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testaxe"
 	"coffer/test/testuser"
 
@@ -39,6 +40,7 @@ func photo(n int) string {
 
 // TestRecoverPage opens the disk as a family does: with the printed numbers, and with recover.html in a browser.
 func TestRecoverPage(t *testing.T) {
+	need.Programs(t, "chromium", "python3")
 	t.Parallel()
 	m := newParent(t)
 	for n := range 6 {

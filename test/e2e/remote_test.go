@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/test/need"
 	"coffer/test/testminio"
 	"coffer/test/testssh"
 	"coffer/test/testuser"
@@ -33,6 +34,7 @@ func TestRemoteTargets(t *testing.T) {
 		})
 	})
 	t.Run("rclone", func(t *testing.T) {
+		need.Programs(t, "/usr/bin/rclone")
 		remote := "disk:" + t.TempDir()
 		m := newMachine(t, "RCLONE_CONFIG_DISK_TYPE=local")
 		testRemote(t, m, "rclone:"+remote, testssh.KillChildren) // coffer starts nothing else

@@ -1,9 +1,16 @@
 package e2e
 
-import "testing"
+import (
+	"testing"
+
+	"coffer/test/need"
+)
 
 // The folder has no real change time, like a Samba share.
 func TestRereadThroughService(t *testing.T) {
+	need.Mounts(t)
+	need.FUSE(t)
+	need.Programs(t, "bindfs")
 	t.Parallel()
 	m := newMachine(t)
 	m.Sh(`mkdir server share disk; echo first >server/vault; touch -d 2024-01-01 server/vault

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
@@ -14,13 +15,19 @@ const pageOnDisk = "Open the photos.html"
 // install puts coffer and the restore programs below ~/usr, as a package does.
 func (m *machine) install() {
 	m.T.Helper()
-	built := testuser.Build(m.T, "test/restore", `VERSION=1.0 ADDRESS=https://example.org packaging/restore.sh "$OUT/restore" linux/`+runtime.GOARCH)
+
+	// Only the tests in browsers need libheif. The others also run if its download fails.
+	const script = `LIBHEIF=optional VERSION=1.0 ADDRESS=https://example.org packaging/restore.sh "$OUT/restore" linux/`
+	built := testuser.Build(m.T, "test/restore", script+runtime.GOARCH)
 	m.Sh("mkdir -p usr/bin usr/lib/coffer; cp -r " + built + "/restore usr/lib/coffer; cp -P $(which coffer cofferd) usr/bin")
 }
 
 // exFAT mounts a new disk at the folder dir.
 func (m *machine) exFAT(dir string) {
 	m.T.Helper()
+	need.Disks(m.T)
+	need.FUSE(m.T)
+	need.Programs(m.T, "mkfs.exfat", "mount.exfat-fuse")
 	m.Sh("mkdir " + dir + "; mount.exfat-fuse " + m.Loop("300M", "mkfs.exfat") + " " + dir + " >/dev/null 2>&1") // it runs until the file system is unmounted
 	m.T.Cleanup(func() { m.Run("umount", dir) })
 }
@@ -28,6 +35,8 @@ func (m *machine) exFAT(dir string) {
 // TestDiskRestoresItself restores an exFAT disk in a root directory that has a shell, the disk
 // and the paper key.
 func TestDiskRestoresItself(t *testing.T) {
+	need.Disks(t)
+	need.Programs(t, "/bin/busybox")
 	t.Parallel()
 	m := newMachine(t)
 	m.install()
@@ -75,6 +84,8 @@ func TestDiskRestoresItself(t *testing.T) {
 
 // A restore says who owns the files now. In its own user namespace, it cannot give files to other users.
 func TestRestoreNamesNewOwner(t *testing.T) {
+	need.Root(t)
+	need.Namespaces(t)
 	t.Parallel()
 	m := newMachine(t)
 	m.Sh(`mkdir docs up; touch docs/a docs/b docs/c; chown 12345:12345 docs/*`)

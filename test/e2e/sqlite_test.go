@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"coffer/test/exhaustive"
+	"coffer/test/need"
 	"coffer/test/testsqlite"
 	"coffer/test/testuser"
 )
@@ -20,6 +21,7 @@ import (
 // TestSQLite backs up databases while an app writes, and is sometimes killed. Each backup must be sound. Unless coffer
 // says otherwise, it must contain all transactions from before it began. The app must notice nothing.
 func TestSQLite(t *testing.T) {
+	need.Programs(t, "/usr/bin/python3")
 	t.Parallel()
 	kinds := []string{
 		"0 journal_mode=wal wal_autocheckpoint=50", "0.05 locking_mode=exclusive journal_mode=wal wal_autocheckpoint=200", "0.3 journal_mode=delete cache_size=20",

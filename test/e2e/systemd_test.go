@@ -9,11 +9,13 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
 // TestUnitScores: no change weakens the sandbox of a unit. systemd gives a strict sandbox a low score.
 func TestUnitScores(t *testing.T) {
+	need.Programs(t, "systemd-analyze")
 	t.Parallel()
 	units, err := filepath.Abs("../../systemd")
 	must(t, err)
@@ -28,6 +30,8 @@ func TestUnitScores(t *testing.T) {
 
 // packages returns a folder with the packages of both programs.
 func packages(t testing.TB) string {
+	need.Mounts(t)
+	need.Programs(t, "rpm")
 	return testuser.Build(t, "test/packages", `VERSION=1.0 FORMATS="deb rpm image" RESTORE=linux/amd64 packaging/build.sh "$OUT"`)
 }
 
@@ -40,6 +44,8 @@ type booted struct {
 // boot starts a machine, and installs packages on it. It stops when the test ends.
 func boot(t testing.TB, install ...string) *booted {
 	t.Helper()
+	need.Disks(t)
+	need.Programs(t, "systemd-analyze", "/usr/lib/polkit-1/polkitd", "udisksctl", "desktop-file-validate")
 	b := &booted{Machine: testuser.New(t)}
 	b.system = testuser.Background(t, exec.Command("bash", "testdata/boot.sh"))
 	b.system.Until("systemd", func() bool {

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
 )
@@ -152,6 +153,7 @@ func TestDiskInUse(t *testing.T) {
 
 // TestRootForUser: root must not leave files at a target, or secrets, that the user's service cannot read.
 func TestRootForUser(t *testing.T) {
+	need.Root(t)
 	t.Parallel()
 	m := newMachine(t)
 	m.SetUp(m.Path("disk"))

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
@@ -20,6 +21,7 @@ type vault struct {
 }
 
 func newVault(t *testing.T) *vault {
+	need.SoftHSM(t)
 	m := newMachine(t, "GOTRACEBACK=crash")
 	return &vault{m: m, dir: m.Path("servers")}
 }

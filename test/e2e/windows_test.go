@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -33,6 +34,7 @@ func windowsProgram(t testing.TB, name string) string {
 // newWindows starts a computer. If withDisk is true, its drive E: is the disk "Backup".
 func newWindows(t testing.TB, withDisk bool) *onWindows {
 	t.Helper()
+	need.Programs(t, "wine")
 	linux := testuser.New(t)
 	w := &onWindows{linux: linux, t: t, program: windowsProgram(t, "coffer.exe"), at: linux.Path("wine")}
 	// A normal drive C: has 700 MB of programs and libraries. With WINEBOOTSTRAPMODE, Wine needs none of them.

@@ -8,11 +8,13 @@ import (
 	"testing"
 
 	"coffer/internal/serve"
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
 // Containers reach a local listener, even if their bridge appears later. Neighbours do not, by any address.
 func TestLocal(t *testing.T) {
+	need.Programs(t, "ip", "curl")
 	if !testuser.Alone(t, "--net") {
 		return
 	}

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/net/websocket"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
@@ -27,6 +28,7 @@ type object = map[string]any
 // Start starts Firefox with a new profile. The end of the test closes it.
 func Start(t testing.TB) *Tab {
 	t.Helper()
+	need.Programs(t, "firefox-esr")
 	const origin = "http://localhost"
 
 	// Firefox sometimes crashes while it quits. Its crash reporter would then write files after the test.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
@@ -22,9 +23,7 @@ type Version struct {
 // Versions returns Debian's rclone, and a current one. The Makefile installs both.
 func Versions(t testing.TB) []Version {
 	t.Helper()
-	if _, err := os.Stat(debian); err != nil {
-		t.Fatalf("%v; run \"make need-test\"", err)
-	}
+	need.Programs(t, debian)
 
 	first := func(program string) string { return filepath.Dir(program) + ":" + os.Getenv("PATH") }
 	return []Version{
@@ -46,6 +45,7 @@ func Each(t *testing.T, test func(*testing.T)) {
 // ServeWebDAV serves dir until the test ends.
 func ServeWebDAV(t testing.TB, dir string) (url string) {
 	t.Helper()
+	need.Programs(t, debian)
 	address := testuser.FreeAddress(t)
 	server := testuser.New(t).Start(debian, "serve", "webdav", "--addr", address, dir)
 	server.Until("the WebDAV server listens", func() bool {

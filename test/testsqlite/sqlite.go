@@ -8,6 +8,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"coffer/test/need"
 )
 
 // App is a process that has a database open. Its statements fail if the database is locked.
@@ -21,6 +23,7 @@ type App struct {
 // Open opens a database and runs statements. The app is killed when the test ends.
 func Open(t testing.TB, path, sql string) *App {
 	t.Helper()
+	need.Programs(t, "sqlite3")
 	a := &App{t: t, cmd: exec.Command("sqlite3", "-bail", "-init", "/dev/null", path)}
 	a.in, _ = a.cmd.StdinPipe()
 	out, _ := a.cmd.StdoutPipe()

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"coffer/test/need"
 )
 
 // Server is an OpenSSH server. Its keys, known_hosts and client settings are in Dir.
@@ -29,6 +31,7 @@ type Server struct {
 // Start starts a server that runs until the end of the test.
 func Start(tb testing.TB) *Server {
 	tb.Helper()
+	need.Programs(tb, "/usr/sbin/sshd")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		tb.Fatal(err)

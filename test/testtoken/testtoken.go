@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"coffer/hsm/keystore"
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
@@ -41,10 +42,7 @@ type Token struct {
 	emulator *testuser.Process
 }
 
-const (
-	pin            = "12345678"
-	softHSMLibrary = "/usr/lib/softhsm/libsofthsm2.so"
-)
+const pin = "12345678"
 
 //go:embed shim.c.txt
 var shim string
@@ -52,6 +50,14 @@ var shim string
 // New makes a token that exists until the test ends.
 func New(t testing.TB, kind Kind) *Token {
 	t.Helper()
+	switch kind {
+	case TPM:
+		need.Programs(t, "swtpm")
+	case NSS:
+		need.Programs(t, "certutil")
+	default:
+		need.SoftHSM(t)
+	}
 
 	// The path of a socket must be short.
 	dir, err := os.MkdirTemp("", "token")
@@ -72,7 +78,7 @@ func New(t testing.TB, kind Kind) *Token {
 	case SoftHSM, Wrap:
 		m.Write("softhsm2.conf", "directories.tokendir = "+token.Dir+"\n")
 		m.Must("softhsm2-util", "--init-token", "--free", "--label", "coffer", "--so-pin", pin, "--pin", pin)
-		token.useLibrary(softHSMLibrary, "coffer")
+		token.useLibrary(need.SoftHSMLibrary, "coffer")
 		token.Settings.Wrap = kind == Wrap
 	case NSS:
 		m.Must("certutil", "-N", "-d", "sql:"+token.Dir, "-f", "pin")

@@ -1,9 +1,14 @@
 package testuser
 
 import (
+	"bytes"
 	"os"
 	"os/exec"
+	"slices"
+	"strconv"
 	"testing"
+
+	"coffer/test/need"
 )
 
 // NotRoot is a command for [Alone] that takes away root's right to read and write every file.
@@ -14,14 +19,19 @@ var NotRoot = []string{"setpriv", "--bounding-set", "-dac_override,-dac_read_sea
 // and returns false.
 func Alone(t testing.TB, command ...string) (inside bool) {
 	t.Helper()
-	const env = "COFFER_TEST_ALONE"
-	if os.Getenv(env) != "" {
+	if os.Getenv(need.OuterUser) != "" {
 		return true
 	}
-	cmd := exec.Command("unshare", append(append([]string{"-rm"}, command...), os.Args[0], "-test.run=^"+t.Name()+"$")...)
-	cmd.Env = append(os.Environ(), env+"=1")
-	if out, err := cmd.CombinedOutput(); err != nil {
+	need.Namespaces(t)
+
+	args := slices.Concat([]string{"-rm"}, command, []string{os.Args[0], "-test.v", "-test.run=^" + t.Name() + "$"})
+	cmd := exec.Command("unshare", args...)
+	cmd.Env = append(os.Environ(), need.OuterUser+"="+strconv.Itoa(os.Geteuid()))
+	out, err := cmd.CombinedOutput()
+	if err != nil {
 		t.Errorf("%v\n%s", err, out)
+	} else if bytes.Contains(out, []byte("--- SKIP: ")) {
+		need.Skipped(t, out)
 	}
 	return false
 }

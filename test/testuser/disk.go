@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"coffer/internal/flock"
+	"coffer/test/need"
 )
 
 // Disk behaves like a USB disk. It is a file with a real file system. The test must run as root.
@@ -44,6 +45,7 @@ func lockDisks(t testing.TB) (unlock func()) {
 // Loop creates a loop device of a size such as "64M", and formats it with the command mkfs. It returns the device.
 func (m *Machine) Loop(size, mkfs string) string {
 	m.T.Helper()
+	need.Disks(m.T)
 	image := filepath.Join(m.T.TempDir(), "disk.img")
 	device := strings.TrimSpace(m.Sh(fmt.Sprintf("truncate -s %s %s; %s %[2]s >&2; losetup --find --show %[2]s", size, image, mkfs)))
 	m.T.Cleanup(func() { m.Must("losetup", "--detach", device) })
@@ -53,6 +55,7 @@ func (m *Machine) Loop(size, mkfs string) string {
 // PlugIn creates a disk of 64 MB, and mounts it below /media. It calls [LockDisks].
 func PlugIn(t testing.TB, label string) *Disk {
 	t.Helper()
+	need.Disks(t)
 	LockDisks(t)
 	return PlugInAnother(t, label)
 }
@@ -60,6 +63,7 @@ func PlugIn(t testing.TB, label string) *Disk {
 // PlugInAnother is like [PlugIn], for a test that has called PlugIn or [LockDisks].
 func PlugInAnother(t testing.TB, label string) *Disk {
 	t.Helper()
+	need.Disks(t)
 	at, err := os.MkdirTemp("/media", "coffer-test-")
 	must(t, err)
 	d := &Disk{Path: filepath.Join(at, label), m: New(t)}

@@ -17,6 +17,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"coffer/test/need"
 )
 
 // Machine is a user's computer.
@@ -40,6 +42,8 @@ func New(t testing.TB, env ...string) *Machine {
 
 // Network is like New, but the machine has its own network namespace, without any interface that is up.
 func Network(t testing.TB) *Machine {
+	need.Mounts(t)
+	need.Programs(t, "ip")
 	m := New(t)
 	holder := m.Start("unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity")
 	holder.Until("a network namespace", func() bool { return holder.Log() == "ready\n" })

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"coffer/internal/flock"
+	"coffer/test/need"
 )
 
 const isProgram = "COFFER_TEST_IS_PROGRAM"
@@ -87,6 +88,7 @@ func Program(t testing.TB, name string) string {
 	case name == "coffer-vault":
 		script = "CGO_ENABLED=1 " + build + name
 	case !strings.HasPrefix(name, "coffer"):
+		need.Tool(t, filepath.Join(top, ".cache", "bin", name))
 		folder, script = "bin", "make .cache/bin/"+name
 	}
 	return filepath.Join(Build(t, folder, script), name)

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"coffer/test/need"
 )
 
 // DeadShare mounts a network disk at dir that does not answer for a minute, and then returns errors. The test must
@@ -19,6 +21,7 @@ func DeadShare(t testing.TB, dir string) {
 // DeadMount is like [DeadShare], with the type and the source that the mount table shows.
 func DeadMount(t testing.TB, dir, kind, source string) {
 	t.Helper()
+	need.FUSE(t)
 	fuse, err := syscall.Open("/dev/fuse", syscall.O_RDWR, 0) // nobody reads the requests
 	if err != nil {
 		t.Fatal(err)

@@ -25,6 +25,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/tree"
 	"coffer/seal"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/upstream"
@@ -602,9 +603,8 @@ func TestOverlayIsNotReadAgain(t *testing.T) {
 // Snapper's subvolume and read-only snapshots are left out, unless they are the source. Other subvolumes, and ordinary
 // folders called .snapshots, are saved.
 func TestBtrfsSnapshots(t *testing.T) {
-	if os.Geteuid() != 0 {
-		return // only root can mount a disk
-	}
+	need.Disks(t)
+	need.Programs(t, "mkfs.btrfs")
 	testuser.LockDisks(t)
 	f := newFixture(t)
 	testuser.Shell(t, f.src, `mkdir disk; truncate -s 128M image; mkfs.btrfs -q image; mount -o loop image disk`)

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup/report"
+	"coffer/test/need"
 )
 
 // sleepy is a mounted file system that stops answering. It contains the files "one" and "two".
@@ -84,6 +85,7 @@ func (f *sleepyFile) Read(_ context.Context, _ fs.FileHandle, _ []byte, off int6
 
 func (f *fixture) mount(name string) *disk {
 	f.Helper()
+	need.FUSE(f.T)
 	dir := filepath.Join(f.src, name)
 	must(f.T, os.Mkdir(dir, 0o755))
 	d := &disk{awake: make(chan struct{})}

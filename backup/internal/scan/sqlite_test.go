@@ -10,6 +10,7 @@ import (
 
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
+	"coffer/test/need"
 	"coffer/test/testsqlite"
 )
 
@@ -135,6 +136,7 @@ func TestSingleDatabase(t *testing.T) {
 // If an app never rests, the last consistent version stays with its journal. If there is none, the last attempt is
 // saved.
 func TestBusyDatabase(t *testing.T) {
+	need.Programs(t, "sqlite3")
 	f := newFixture(t)
 	db := filepath.Join(f.src, "db")
 	app := testsqlite.Open(t, db, testsqlite.Create)

@@ -28,6 +28,7 @@ import (
 	"coffer/proxy"
 	"coffer/proxy/objects"
 	"coffer/seal"
+	"coffer/test/need"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
@@ -184,6 +185,7 @@ func TestOtherCertificate(t *testing.T) {
 
 // Without TLS, only a program of the same user gets a request. The test must run as root.
 func TestOtherUser(t *testing.T) {
+	need.Root(t)
 	_, g := endpoint(t, must(folder.Create(t.TempDir())))
 	for _, address := range []string{"127.0.0.1:0", ":0"} {
 		for _, user := range []int{0, 12345} {

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"coffer/internal/config"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -22,6 +23,7 @@ const otherUser = 12345
 
 // Another user has the cookie and the root, but cannot use them.
 func TestStolenCookie(t *testing.T) {
+	need.Root(t)
 	s := emptySite(t)
 	thief := *s.client(t)
 	for user, want := range map[int]int{os.Geteuid(): http.StatusOK, otherUser: http.StatusUnauthorized} {
@@ -34,6 +36,7 @@ func TestStolenCookie(t *testing.T) {
 
 // Another user has seen the link in the arguments of the browser. He neither gets in nor spoils the link.
 func TestStolenLink(t *testing.T) {
+	need.Root(t)
 	s := emptySite(t)
 	_, token, _ := strings.Cut(s.NewLoginURLFor(os.Geteuid()), "#")
 	signIn := func(user int) *http.Response {

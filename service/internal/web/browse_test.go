@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -54,6 +55,9 @@ func TestHiddenItemsComeLast(t *testing.T) {
 
 // The files belong to an account that this machine does not have. The test must run as root.
 func TestRestoreNamesNewOwner(t *testing.T) {
+	need.Mounts(t)
+	need.FUSE(t)
+	need.Programs(t, "bindfs")
 	s := emptySite(t)
 	s.write("Letters/to Ben", "Dear Ben")
 	testfiles.Must(t, os.Chown(s.home("Letters/to Ben"), otherUser, otherUser))

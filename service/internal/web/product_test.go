@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"coffer/internal/notify"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
@@ -47,6 +48,7 @@ while kill -0 $! && ! coffer status --json 2>&1 | grep -q '"started"'; do sleep 
 
 func newComputer(t *testing.T) *computer {
 	t.Helper()
+	need.Mounts(t)
 	programs, err := os.MkdirTemp("", "coffer-programs-")
 	testfiles.Must(t, err)
 	t.Cleanup(func() { os.RemoveAll(programs) })
@@ -252,6 +254,7 @@ var (
 // readSheet returns the lines of the key and the number on a printed sheet.
 func readSheet(t *testing.T, pdf string) (lines []string, number string) {
 	t.Helper()
+	need.Programs(t, "pdftotext")
 	printed, problems, _ := testuser.New(t).Pipe(pdf, "pdftotext", "-layout", "-", "-")
 	lines = keyLine.FindAllString(printed, -1)
 	number = strings.TrimSpace(sheetNumber.FindString(printed))

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 
 	"github.com/chromedp/cdproto/emulation"
@@ -28,6 +29,7 @@ type tab struct {
 // newTab starts a new browser. It needs the Debian package chromium.
 func newTab(t *testing.T) *tab {
 	t.Helper()
+	need.Programs(t, "chromium")
 	opts := []chromedp.ExecAllocatorOption{
 		chromedp.Headless, chromedp.NoSandbox, chromedp.DisableGPU, chromedp.NoFirstRun, chromedp.NoDefaultBrowserCheck,
 		chromedp.UserDataDir(t.TempDir()), chromedp.WindowSize(1280, 900),

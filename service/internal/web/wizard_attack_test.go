@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/ask"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -25,6 +26,7 @@ func (c *scene) startSetup(flow ask.Flow) {
 
 // TestAttacksOnWizard tries to read the key from an open question, and to answer it.
 func TestAttacksOnWizard(t *testing.T) {
+	need.Root(t)
 	c := &scene{t: t, port: newPort(t)}
 	c.startSetup(asking(showKey))
 	question, _ := c.setup.wizard.current().now()

@@ -16,6 +16,7 @@ import (
 
 	"coffer/internal/errhint"
 	"coffer/test/backendtest"
+	"coffer/test/need"
 	"coffer/test/testssh"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -241,6 +242,8 @@ type pipe struct {
 // A tombstone can be written to a full disk, so that space can be freed. The test uses a real disk of 24
 // MiB.
 func TestFullDisk(t *testing.T) {
+	need.Namespaces(t)
+	need.Programs(t, "/usr/sbin/sshd")
 	dir := t.TempDir()
 	cmd := exec.CommandContext(t.Context(), "unshare", "-rm", "sh", "-ec", `mount -t tmpfs -o size=24m tmpfs "$0" && exec /usr/lib/openssh/sftp-server`, dir)
 	in, err := cmd.StdinPipe()

@@ -1,0 +1,219 @@
+// Package need lets a test say what it needs besides Go and gcc. If that is missing, the test skips, and names it.
+// No other code may skip a test.
+//
+// The variable COFFER_TESTS turns skips into failures:
+//
+//   - "all": each test must run. CI and the targets of the Makefile set this.
+//   - "light": "make test" sets this. Only an ordinary user may skip, and only for lack of privileges. A test that
+//     needs a heavy program fails, even if the program is installed, because it belongs in HEAVY in the Makefile.
+package need
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
+	"testing"
+)
+
+const modeVariable = "COFFER_TESTS"
+
+// OuterUser is a variable for a test that runs as root of a new user namespace. It contains the ID of the real user.
+const OuterUser = "COFFER_TEST_OUTER_USER"
+
+// SoftHSMLibrary is the PKCS#11 module in Debian's package.
+const SoftHSMLibrary = "/usr/lib/softhsm/libsofthsm2.so"
+
+// light has the Debian package of each program that "make test" installs.
+var light = map[string]string{
+	"/bin/busybox":     "busybox-static",
+	"/usr/bin/python3": "python3",
+	"/usr/bin/rclone":  "rclone",
+	"/usr/sbin/sshd":   "openssh-server",
+	"bindfs":           "bindfs",
+	"certutil":         "libnss3-tools",
+	"curl":             "curl",
+	"dbus-daemon":      "dbus-daemon",
+	"fusermount3":      "fuse3",
+	"ip":               "iproute2",
+	"mandoc":           "mandoc",
+	"mergerfs":         "mergerfs",
+	"mkfs.btrfs":       "btrfs-progs",
+	"mkfs.exfat":       "exfatprogs",
+	"mkfs.ext4":        "e2fsprogs",
+	"mount.exfat-fuse": "exfat-fuse",
+	"pdftotext":        "poppler-utils",
+	"python3":          "python3",
+	"softhsm2-util":    "softhsm2",
+	"sqlite3":          "sqlite3",
+	"swtpm":            "swtpm",
+	"zbarimg":          "zbar-tools",
+	SoftHSMLibrary:     "softhsm2",
+}
+
+// heavy has the Debian package of each program that only "make test-all" installs.
+var heavy = map[string]string{
+	"/usr/lib/polkit-1/polkitd":            "polkitd",
+	"/usr/lib/python3/dist-packages/boto3": "python3-boto3",
+	"/usr/lib/postgresql":                  "postgresql",
+	"aws":                                  "awscli",
+	"chromium":                             "chromium",
+	"desktop-file-validate":                "desktop-file-utils",
+	"firefox-esr":                          "firefox-esr",
+	"promtool":                             "prometheus",
+	"rpm":                                  "rpm",
+	"systemd-analyze":                      "systemd",
+	"udisksctl":                            "udisks2",
+	"wine":                                 "wine",
+}
+
+// searchPath is PATH before tests have changed it.
+var searchPath = filepath.SplitList(os.Getenv("PATH"))
+
+// Programs needs programs from the tables above. A name is a command in PATH, or an absolute path.
+func Programs(t testing.TB, names ...string) {
+	t.Helper()
+	for _, name := range names {
+		debianPackage, isHeavy := heavy[name]
+		if !isHeavy {
+			debianPackage = light[name]
+		}
+
+		switch {
+		case debianPackage == "":
+			t.Fatalf("add %s to a table in test/need, and its package to the Makefile", name)
+		case isHeavy && os.Getenv(modeVariable) == "light":
+			t.Fatalf(`"make test" does not install %s: add this test to HEAVY in the Makefile`, name)
+		case !Installed(name):
+			missing(t, fmt.Sprintf("%s (Debian package %s)", name, debianPackage))
+		}
+	}
+}
+
+// Installed reports whether a program exists. name is as for [Programs].
+func Installed(name string) bool {
+	if filepath.IsAbs(name) {
+		return exists(name)
+	}
+	return slices.ContainsFunc(searchPath, func(dir string) bool { return exists(filepath.Join(dir, name)) })
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// SoftHSM needs the library and the tool of SoftHSM.
+func SoftHSM(t testing.TB) {
+	t.Helper()
+	Programs(t, SoftHSMLibrary, "softhsm2-util")
+}
+
+// Tool needs a program that the Makefile builds, such as MinIO. That takes minutes, so a plain "go test" does not build
+// it. If the test must run, the caller builds it.
+func Tool(t testing.TB, path string) {
+	t.Helper()
+	if os.Getenv(modeVariable) == "" && !exists(path) {
+		missing(t, filepath.Base(path)+` (run "make test-tools")`)
+	}
+}
+
+// Linux needs that system.
+func Linux(t testing.TB) {
+	t.Helper()
+	if runtime.GOOS != "linux" {
+		missing(t, "Linux")
+	}
+}
+
+// Root needs the user root.
+func Root(t testing.TB) {
+	t.Helper()
+	privilege(t, isRoot(), "root")
+}
+
+// Mounts needs a root who may mount file systems. In most containers, root may not.
+func Mounts(t testing.TB) {
+	t.Helper()
+	Root(t)
+	privilege(t, mayMount(), "the right to mount file systems")
+}
+
+// Disks needs [Mounts], loop devices and mkfs.ext4.
+func Disks(t testing.TB) {
+	t.Helper()
+	Mounts(t)
+	privilege(t, hasLoopDevices(), "loop devices")
+	Programs(t, "mkfs.ext4")
+}
+
+// Namespaces needs the right to create user namespaces.
+func Namespaces(t testing.TB) {
+	t.Helper()
+	privilege(t, HasNamespaces(), "user namespaces")
+}
+
+// FUSE needs the right to mount FUSE file systems.
+func FUSE(t testing.TB) {
+	t.Helper()
+	privilege(t, mayOpenFUSE(), "access to /dev/fuse")
+	if os.Geteuid() != 0 {
+		Programs(t, "fusermount3")
+	}
+}
+
+// Skipped skips a test whose second process has skipped. output is the output of that process.
+func Skipped(t testing.TB, output []byte) {
+	t.Helper()
+	t.Skipf("%s", output)
+}
+
+var (
+	mayMount       = succeeds("unshare", "--mount", "true")
+	hasLoopDevices = succeeds("losetup", "--find")
+
+	// HasNamespaces is for a TestMain. Tests call [Namespaces].
+	HasNamespaces = succeeds("unshare", "--map-root-user", "--mount", "--net", "true")
+)
+
+// succeeds returns a function that tries a command once.
+func succeeds(name string, args ...string) func() bool {
+	command := exec.Command(name, args...)
+	return sync.OnceValue(func() bool { return command.Run() == nil })
+}
+
+func mayOpenFUSE() bool {
+	device, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
+	return err == nil && device.Close() == nil
+}
+
+func isRoot() bool {
+	outer := os.Getenv(OuterUser)
+	return os.Geteuid() == 0 && (outer == "" || outer == "0")
+}
+
+// privilege ends the test unless the user has a right that no package can give.
+func privilege(t testing.TB, has bool, what string) {
+	t.Helper()
+	Linux(t)
+	if has {
+		return
+	}
+
+	if os.Getenv(modeVariable) == "light" && !isRoot() {
+		t.Skipf("needs %s", what)
+	}
+	missing(t, what)
+}
+
+// missing ends the test.
+func missing(t testing.TB, what string) {
+	t.Helper()
+	if mode := os.Getenv(modeVariable); mode != "" {
+		t.Fatalf("needs %s, and must not skip, because %s is %q", what, modeVariable, mode)
+	}
+	t.Skipf("needs %s", what)
+}
