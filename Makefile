@@ -11,7 +11,25 @@ GOFLAGS_BUILD := -trimpath -ldflags '-s -w'
 
 # Debian packages that the demo and the tests need besides Go and gcc
 DEMO_PACKAGES := softhsm2
-TEST_PACKAGES := $(DEMO_PACKAGES) acl attr awscli bindfs btrfs-progs busybox-static chromium crun dbus-daemon desktop-file-utils docker.io exfat-fuse exfatprogs fish fuse3 iproute2 iptables libglib2.0-bin libnss3-tools mandoc mariadb-server mergerfs openssh-server podman polkitd poppler-utils postgresql procps prometheus python3 python3-boto3 rclone rpm s3cmd s3fs sqlite3 swtpm udisks2 wine wine64 zbar-tools zsh
+TEST_PACKAGES := softhsm2 acl attr bindfs btrfs-progs busybox-static curl dbus-daemon e2fsprogs exfat-fuse exfatprogs \
+  fuse3 iproute2 libnss3-tools mandoc mergerfs openssh-server poppler-utils procps python3 rclone sqlite3 swtpm \
+  zbar-tools
+HEAVY_PACKAGES := awscli chromium crun desktop-file-utils docker.io firefox-esr fish iptables \
+  libavcodec59 libglib2.0-bin mariadb-server podman polkitd postgresql prometheus python3-boto3 rpm s3cmd s3fs \
+  systemd udisks2 wine wine64 zsh
+
+# Tests that need HEAVY_PACKAGES. "make test" runs all other tests, and "make test-heavy" runs these.
+HEAVY := TestAWSCopy TestBoto3 TestEndpointFollowsSettings TestEndpointOverTLS TestMonitoring TestDatabaseServers \
+  TestAttacksInChromium TestBrowser TestBrowserFocus TestBrowserPhotos TestBrowserUploads TestBrowserWork \
+  TestPhotosInChromium TestRecoverPage TestSetupAndRecoveryInChromium TestWizardInChromium \
+  TestFirstMinutes TestImage TestOnlyAMouse TestPackages TestSystemdTPM TestSystemdVault TestUnitScores \
+  TestWindows TestWindowsDisk TestWindowsService
+HEAVY_PATTERN := ($(subst $() ,|,$(HEAVY)))
+HEAVY_FOLDERS = $(sort $(dir $(shell grep -rlE --include='*_test.go' '^func $(HEAVY_PATTERN)\b' $(wildcard ./*/))))
+
+# A test that cannot run must fail; see test/need. Only "make test" lets an ordinary user skip the tests for root.
+LIGHT_MODE := $(or $(COFFER_TESTS),light)
+export COFFER_TESTS ?= all
 
 unexport AWS_CA_BUNDLE
 
@@ -32,45 +50,83 @@ restore: ## the page and the restore program for disks, into bin/restore/; tries
 	LIBHEIF=$(or $(LIBHEIF),optional) VERSION=development ADDRESS=$$(sed -n 's/.*Address = "\(.*\)"/\1/p' coffer.go) \
 	  packaging/restore.sh $(BIN)/restore $$(go env GOOS)/$$(go env GOARCH)
 
+# These are the flags and the folder of testuser.Program, so the story finds the programs up to date.
+DEMO_BIN := .cache/test/bin
+DEMO_BUILD := go build $(GOFLAGS_BUILD) -buildvcs=false -o $(DEMO_BIN)/
+
 .PHONY: demo
-demo: need-demo ## the story: back up, lose the laptop, recover by password, ten wrong guesses
-	go test -count=1 -timeout 1h -v -run '^TestDemo$$' ./test/e2e
+demo: $(if $(FOLDER),,need-demo) ## the story: back up, lose the laptop, recover by password, ten wrong guesses; or FOLDER=DIR: your folder, and the page
+	@echo "demo: compiling coffer. The first time, Go downloads and compiles the libraries, which takes some minutes."
+	@CGO_ENABLED=0 $(DEMO_BUILD) ./cmd/coffer
+	@ln -sf coffer $(DEMO_BIN)/cofferd
+ifdef FOLDER
+	@PATH="$(CURDIR)/$(DEMO_BIN):$$PATH" tools/demo.sh "$$FOLDER"
+else
+	@echo "demo: compiling coffer-vault, the server that each friend runs."
+	@CGO_ENABLED=1 $(DEMO_BUILD) ./cmd/coffer-vault
+	@echo "demo: compiling the story. It is a test, so it checks everything that it says."
+	@go test -vet=off -count=1 -timeout 1h -v -run '^TestDemo$$' ./test/e2e
+endif
 
 .PHONY: recording
 recording: need-demo ## records the picture in README.md from a real session
 	go test -count=1 -timeout 1h -tags exhaustive -run '^TestRecording$$' ./test/e2e -args -picture=$(CURDIR)/docs/demo.svg
 
+# The longest package comes first. Many tests only wait, so more of them run at once than there are cores.
+GO_TEST := go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5
+
 .PHONY: test
-test: need-test tools check-fast ## all tests, with short searches
-	go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5 ./test/e2e ./...  # the longest package first; many tests only wait
+test: need-test test-tools ## backups, the S3 endpoint and the vault, with SoftHSM, MinIO and small tools
+	COFFER_TESTS=$(LIGHT_MODE) $(GO_TEST) -skip '^$(HEAVY_PATTERN)$$' ./test/e2e ./...
+
+.PHONY: test-heavy
+test-heavy: need-heavy tools ## the tests that "make test" leaves out: Chromium, Wine, PostgreSQL, systemd and AWS's clients
+	$(GO_TEST) -run '^$(HEAVY_PATTERN)$$' ./test/e2e $(HEAVY_FOLDERS)
+
+# Programs that tests start write their counters into the folder COFFER_COVER; see testuser.Program.
+COVER := $(CURDIR)/.cache/cover
+
+.PHONY: cover
+cover: need-test test-tools ## the coverage of each package by "make test", with the programs that tests start (PACKAGES=./machine/...)
+	rm -rf $(COVER)
+	mkdir -p $(COVER)/counters
+	status=0; COFFER_TESTS=$(LIGHT_MODE) COFFER_COVER=$(COVER)/counters $(GO_TEST) -cover -covermode=atomic -coverpkg=coffer/... \
+	  -skip '^$(HEAVY_PATTERN)$$' $(or $(PACKAGES),./test/e2e ./...) -args -test.gocoverdir=$(COVER)/counters \
+	  | sed 's/\tcoverage: .*//' || status=$$?; \
+	go tool covdata textfmt -i $(COVER)/counters -o $(COVER)/profile.txt; \
+	awk -f tools/cover.awk $(COVER)/profile.txt | sort -k 4; \
+	echo "cover: to see the lines, run: go tool cover -html $(COVER)/profile.txt"; exit $$status
 
 # the tests in test/e2e that the tag exhaustive adds or extends
 PACKAGED := TestFamily|TestRelease|TestPackagesReproducible
 SLOW := TestPhotosInFirefox|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
-test-all: test-race test-programs test-bindings test-packages test-kernel test-searches ## test-race, test-programs, test-bindings, test-packages, test-kernel and test-searches
+test-all: need-heavy check-fast test test-heavy test-race test-programs test-bindings test-kernel ## test, and also linters, browsers, Wine, Docker, databases, the race detector and a real kernel; needs root
+
+.PHONY: test-release
+test-release: test-all test-mysql cross test-packages test-searches test-phones ## everything: test-all, test-mysql, cross, test-packages, test-searches and test-phones
 
 .PHONY: test-race
-test-race: need-test tools ## the tests of the packages with the race detector
+test-race: need-heavy tools ## the tests of the packages with the race detector
 	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m -p 3 ./cmd/coffer $$(go list ./... | grep -v -e /bench -e /test/e2e -e /test/chaos)
 
 .PHONY: test-programs
-test-programs: need-test tools sdks ## all client programs of the S3 endpoint, containers, and other slow tests of whole programs
-	@.ci/need docker-compose firefox-esr libavcodec59
+test-programs: need-heavy tools sdks ## all client programs of the S3 endpoint, containers, and other slow tests of whole programs
+	@.ci/need docker-compose
 	go vet -tags exhaustive,kernel ./...
 	go test -tags exhaustive -count=1 -timeout 40m ./proxy
 	go test -tags exhaustive -count=1 -timeout 40m -run Firefox ./service/internal/web
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./test/e2e
 
 .PHONY: pictures
-pictures: need-test tools ## pictures of the page and the wizard in .cache/pictures: wide and narrow, light and dark
+pictures: need-heavy tools ## pictures of the page and the wizard in .cache/pictures: wide and narrow, light and dark
 	mkdir -p .cache/pictures
 	COFFER_SCREENSHOTS=$(CURDIR)/.cache/pictures go test -count=1 -timeout 40m \
 		-run 'TestBrowser$$|TestWizardInChromium|TestSetupAndRecoveryInChromium' ./service/internal/web
 
 .PHONY: test-packages
-test-packages: need-test tools .cache/debian.tar ## a signed release, reproducible packages, and a vault on three booted machines
+test-packages: need-heavy tools .cache/debian.tar ## a signed release, reproducible packages, and a vault on three booted machines
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(PACKAGED)' ./test/e2e
 
 # The AWS SDKs for Ruby and JavaScript. The second needs Node.js 20 or newer, with npm.
@@ -130,33 +186,38 @@ chaos-disks: .cache/guest/root.img ## pulled cables and power cuts at any write;
 	rm -r .cache/debian
 
 .PHONY: check
-check: tools check-fast cross ## vet, staticcheck, cross builds, and the rules for imports, style and documents
+check: check-fast cross ## vet, staticcheck, cross builds, and the rules for imports, style and documents
 	go test -count=1 .
 
 .PHONY: check-fast
-check-fast:
+check-fast: $(TOOLS)/staticcheck
 	go vet ./...
 	$(TOOLS)/staticcheck ./...
 
 .PHONY: cross
-cross: tools ## coffer for Windows, macOS and FreeBSD, and for Linux on arm64
+cross: $(TOOLS)/staticcheck ## coffer for Windows, macOS, FreeBSD and Linux on arm64, and all tests for Windows and macOS
 	CGO_ENABLED=0 GOARCH=arm64 go build -o /dev/null ./cmd/coffer
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 go build -o /dev/null ./cmd/coffer
 	GOOS=js GOARCH=wasm go vet ./cmd/coffer-restore
 	CGO_ENABLED=0 GOOS=freebsd go build -o /dev/null ./cmd/coffer
 	CGO_ENABLED=0 GOOS=windows go build -o /dev/null ./cmd/coffer
+	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 go vet -tags exhaustive,kernel ./...
+	CGO_ENABLED=0 GOOS=windows go vet -tags exhaustive,kernel ./...
 	export CGO_ENABLED=0; for system in windows/amd64 darwin/arm64; do export GOOS=$${system%/*} GOARCH=$${system#*/}; \
 	  $(TOOLS)/staticcheck -tests=false -checks inherit,-U1000 $$(go list -deps ./cmd/coffer | grep ^coffer); done
 
-.PHONY: need-demo need-test
+.PHONY: need-demo need-test need-heavy
 need-demo:
 	@.ci/need $(DEMO_PACKAGES)
 need-test:
 	@.ci/need $(TEST_PACKAGES)
+need-heavy:
+	@.ci/need $(TEST_PACKAGES) $(HEAVY_PACKAGES)
 
 # Programs for tests and packages. The go.mod files in tools contain their versions.
-.PHONY: tools
-tools: $(TOOLS)/cyclonedx-gomod $(TOOLS)/image $(TOOLS)/mc $(TOOLS)/minio $(TOOLS)/nfpm $(TOOLS)/rclone $(TOOLS)/restic $(TOOLS)/s5cmd $(TOOLS)/staticcheck
+.PHONY: test-tools tools
+test-tools: $(TOOLS)/mc $(TOOLS)/minio $(TOOLS)/rclone $(TOOLS)/restic
+tools: test-tools $(TOOLS)/cyclonedx-gomod $(TOOLS)/image $(TOOLS)/nfpm $(TOOLS)/s5cmd $(TOOLS)/staticcheck
 
 $(TOOLS)/mc: PKG = github.com/minio/mc
 $(TOOLS)/minio: PKG = github.com/minio/minio

@@ -1,8 +1,8 @@
 //go:build !exhaustive
 
-// Package exhaustive shortens long tests: "make test" runs only some of their rounds. "make test-all" builds with the
-// tag exhaustive, and runs all rounds.
+// Package exhaustive shortens long tests: "make test" runs only some of their rounds. "make test-searches" builds with
+// the tag exhaustive, and runs all rounds.
 package exhaustive
 
-// On is true in "make test-all".
+// On is true with the tag exhaustive.
 const On = false

@@ -2,5 +2,5 @@
 
 package exhaustive
 
-// On is true in "make test-all".
+// On is true with the tag exhaustive.
 const On = true
