@@ -1,3 +1,5 @@
+//go:build unix
+
 package backup
 
 import (
@@ -7,10 +9,9 @@ import (
 	"path/filepath"
 	"testing"
 
-	"golang.org/x/sys/unix"
-
 	"coffer/backup/snapshot"
 	"coffer/seal"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -25,8 +26,8 @@ func TestFullDiskIsFreed(t *testing.T) {
 	}
 	f := newFixture(t)
 	disk := t.TempDir()
-	must(t, unix.Mount("tmpfs", disk, "tmpfs", 0, "size=32m"))
-	defer func() { must(t, unix.Unmount(disk, unix.MNT_DETACH)) }()
+	must(t, testmount.Mount("tmpfs", disk, "tmpfs", 0, "size=32m"))
+	defer func() { must(t, testmount.Unmount(disk, testmount.Detach)) }()
 	folder, err := folder.Create(filepath.Join(disk, "store"))
 	must(t, err)
 	defer folder.Close()

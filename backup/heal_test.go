@@ -1,3 +1,5 @@
+//go:build unix
+
 package backup
 
 import (
@@ -11,8 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
 	"coffer/backup/maintenance"
@@ -20,6 +20,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/seal"
 	"coffer/test/testbackend"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 	"coffer/upstream"
 )
@@ -312,8 +313,8 @@ func TestFullHome(t *testing.T) {
 	f.write("file", []byte("one"))
 	first, _ := f.backup()
 	home := t.TempDir()
-	must(t, unix.Mount("tmpfs", home, "tmpfs", 0, "size=1m"))
-	defer func() { must(t, unix.Unmount(home, unix.MNT_DETACH)) }()
+	must(t, testmount.Mount("tmpfs", home, "tmpfs", 0, "size=1m"))
+	defer func() { must(t, testmount.Unmount(home, testmount.Detach)) }()
 	must(t, os.CopyFS(filepath.Join(home, "state"), os.DirFS(f.conf.StateDir)))
 	junk, err := os.Create(filepath.Join(home, "junk"))
 	must(t, err)

@@ -1,3 +1,5 @@
+//go:build unix
+
 package backup
 
 import (
@@ -9,9 +11,8 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
-
-	"golang.org/x/sys/unix"
 )
 
 // TestKeepsWhatCannotBeRead: if files cannot be read, or a disk is not mounted, new snapshots keep
@@ -23,7 +24,7 @@ func TestKeepsWhatCannotBeRead(t *testing.T) {
 	}
 	f := newFixture(t)
 	disk := filepath.Join(f.src, "disk")
-	mount := func() { must(t, unix.Mount("tmpfs", disk, "tmpfs", 0, "")) }
+	mount := func() { must(t, testmount.Mount("tmpfs", disk, "tmpfs", 0, "")) }
 	must(t, os.Mkdir(disk, 0o755))
 	mount()
 	f.write("disk/photos/one", random(1, 50_000))
@@ -39,7 +40,7 @@ func TestKeepsWhatCannotBeRead(t *testing.T) {
 
 	// The disk is mounted elsewhere, without changes.
 	away := t.TempDir()
-	must(t, unix.Mount(disk, away, "", unix.MS_MOVE, ""))
+	must(t, testmount.Mount(disk, away, "", testmount.Move, ""))
 	f.write("disk/photos/under", []byte("written where the disk should be"))
 	kept["disk/photos/under"] = "written where the disk should be"
 	modes := map[string]os.FileMode{"closed": 0, "listed": 0o400, "secret": 0}
@@ -72,7 +73,7 @@ func TestKeepsWhatCannotBeRead(t *testing.T) {
 
 	// Everything is readable again. Nothing on the disk is read again, and nothing is marked.
 	must(t, os.RemoveAll(filepath.Join(disk, "photos")))
-	must(t, unix.Mount(away, disk, "", unix.MS_MOVE, ""))
+	must(t, testmount.Mount(away, disk, "", testmount.Move, ""))
 	for name := range modes {
 		must(t, os.Chmod(filepath.Join(f.src, name), 0o700))
 	}
@@ -87,7 +88,7 @@ func TestKeepsWhatCannotBeRead(t *testing.T) {
 	}
 	itself := func(o *BackupOptions) { o.Source, o.Path = "disk", disk }
 	f.backup(itself)
-	must(t, unix.Unmount(disk, 0))
+	must(t, testmount.Unmount(disk, 0))
 	f.write("disk/under", nil)
 	if _, _, err := f.repo.Backup(t.Context(), BackupOptions{Source: "disk", Path: disk, Host: "host"}); !errors.Is(err, report.ErrUnmounted) {
 		t.Errorf("an unmounted source: got %v, want ErrUnmounted", err)
@@ -111,8 +112,8 @@ func TestFolderReplacesFile(t *testing.T) {
 	f := newFixture(t)
 	disk, path := filepath.Join(f.src, "disk"), filepath.Join(f.src, "disk/one")
 	must(t, os.Mkdir(disk, 0o755))
-	must(t, unix.Mount("tmpfs", disk, "tmpfs", 0, ""))
-	t.Cleanup(func() { _ = unix.Unmount(disk, 0) })
+	must(t, testmount.Mount("tmpfs", disk, "tmpfs", 0, ""))
+	t.Cleanup(func() { _ = testmount.Unmount(disk, 0) })
 	one := func(o *BackupOptions) { o.Path = path }
 	f.write("disk/one", []byte("1"))
 	f.backup(one)

@@ -1,3 +1,5 @@
+//go:build unix
+
 package backup
 
 import (
@@ -10,9 +12,8 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/restore"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
-
-	"golang.org/x/sys/unix"
 )
 
 // TestRestoreDeleteSpares: a restore with Delete only deletes files that the snapshot could contain. It does not delete
@@ -26,8 +27,8 @@ func TestRestoreDeleteSpares(t *testing.T) {
 	mount := func(what, name, kind string, flags uintptr) {
 		dir := filepath.Join(f.src, name)
 		must(t, os.MkdirAll(dir, 0o755))
-		must(t, unix.Mount(what, dir, kind, flags, ""))
-		t.Cleanup(func() { must(t, unix.Unmount(dir, 0)) })
+		must(t, testmount.Mount(what, dir, kind, flags, ""))
+		t.Cleanup(func() { must(t, testmount.Unmount(dir, 0)) })
 		f.write(name+"/photo", []byte("only here"))
 	}
 	f.write("kept", nil)
@@ -36,7 +37,7 @@ func TestRestoreDeleteSpares(t *testing.T) {
 	f.settle()
 	s, _ := f.backup(func(o *BackupOptions) { o.OneFileSystem = true })
 	mount("tmpfs", "new/stick", "tmpfs", 0)
-	mount(t.TempDir(), "bound", "", unix.MS_BIND)
+	mount(t.TempDir(), "bound", "", testmount.Bind)
 	for _, name := range []string{"state/own/key", "state/other", "new/file", "gone/below", "Videos/one"} {
 		f.write(name, []byte("x"))
 	}

@@ -39,7 +39,11 @@ func (d dying) StartMultipart(ctx context.Context, name string, o upstream.PutOp
 	if _, err := d.ObjectBackend.StartMultipart(ctx, name, o); err != nil {
 		return "", err
 	}
-	return "", errors.Join(syscall.Kill(os.Getpid(), syscall.SIGKILL), errors.New("still alive"))
+	self, err := os.FindProcess(os.Getpid())
+	if err != nil {
+		return "", err
+	}
+	return "", errors.Join(self.Kill(), errors.New("still alive"))
 }
 
 // aged is a backend whose uploads have started nine days ago.

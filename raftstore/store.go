@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -58,7 +57,7 @@ func openStore(l *Log) (*store, error) {
 	if info, err := os.Stat(path); err == nil && info.Size() >= MaxSize {
 		return nil, ErrFull
 	}
-	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|syscall.O_DSYNC, 0o600)
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|syncWrites, 0o600)
 	if err != nil {
 		return nil, err
 	}

@@ -17,8 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"coffer/backup"
 	"coffer/backup/maintenance"
 	"coffer/backup/restore"
@@ -32,6 +30,7 @@ import (
 	"coffer/seal"
 	"coffer/test/need"
 	"coffer/test/testfiles"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -424,12 +423,12 @@ func TestReadOnlyDisk(t *testing.T) {
 	m := newMachine(t)
 	m.Write("docs/file", "x")
 	disk := m.Path("upstream")
-	must(t, unix.Mount(disk, disk, "", unix.MS_BIND, ""))
-	defer func() { _ = unix.Unmount(disk, unix.MNT_DETACH) }()
+	must(t, testmount.Mount(disk, disk, "", testmount.Bind, ""))
+	defer func() { _ = testmount.Unmount(disk, testmount.Detach) }()
 	p := m.start()
 	p.saved(time.Time{})
 	p.until("read-only disk", func(daemon.Status) bool { // mounting fails while a file is open for writing
-		return unix.Mount("", disk, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, "") == nil
+		return testmount.Mount("", disk, "", testmount.Bind|testmount.Remount|testmount.ReadOnly, "") == nil
 	})
 	m.Write("docs/file", "y")
 	st := p.until("failure", func(st daemon.Status) bool { return st.Targets[0].Backups[0].Failures > 0 })

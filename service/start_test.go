@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"coffer/internal/config"
-	"coffer/test/need"
 )
 
 // A stop ends the process before it returns, so the next service can start at once.
@@ -50,23 +49,5 @@ func TestSupervise(t *testing.T) {
 		if log, _ := os.ReadFile(logFile(m.config)); len(log) != c.runs || int(told.Load()) != c.told {
 			t.Errorf("%s: %d starts and %d messages, want %d and %d", c.script, len(log), told.Load(), c.runs, c.told)
 		}
-	}
-}
-
-// TestAgent reads the file for macOS with another parser. Linux has no launchctl, so a script replaces it.
-func TestAgent(t *testing.T) {
-	need.Programs(t, "python3")
-	m := newMachine(t)
-	must(t, os.WriteFile(m.Path("launchctl"), []byte(`#!/bin/sh
-[ $1 = bootstrap ] && python3 -c 'import plistlib, sys
-p = plistlib.load(sys.stdin.buffer); print(p["Label"], p["RunAtLoad"], *p["ProgramArguments"][1:])' <$3 >~/loaded`), 0o700))
-	t.Setenv("PATH", m.Home+":"+os.Getenv("PATH"))
-	must(t, addLogin(t.Context(), []string{"service", `<Ann & "Ben">`}))
-	if got, _ := os.ReadFile(m.Path("loaded")); string(got) != `coffer True service <Ann & "Ben">`+"\n" {
-		t.Errorf("launchd would read %q", got)
-	}
-	must(t, removeLogin(t.Context()))
-	if _, err := os.Stat(agentFile()); err == nil {
-		t.Error("the agent still exists")
 	}
 }

@@ -1,12 +1,14 @@
+//go:build unix
+
 package restore
 
 import (
 	"maps"
 	"os"
 	"path/filepath"
-	"syscall"
 	"testing"
 
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 )
 
@@ -67,6 +69,6 @@ func TestCopyOfLinkedSymlink(t *testing.T) {
 func mountTmpfs(t *testing.T, dir string) {
 	t.Helper()
 	must(t, os.Mkdir(dir, 0o755))
-	must(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, ""))
-	t.Cleanup(func() { must(t, syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	must(t, testmount.Mount("tmpfs", dir, "tmpfs", 0, ""))
+	t.Cleanup(func() { must(t, testmount.Unmount(dir, testmount.Detach)) })
 }

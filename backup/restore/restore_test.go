@@ -1,3 +1,5 @@
+//go:build unix
+
 package restore
 
 import (
@@ -17,6 +19,8 @@ import (
 
 	"go.uber.org/zap"
 
+	"golang.org/x/sys/unix"
+
 	"coffer/backup/internal/scan"
 	"coffer/backup/internal/store"
 	"coffer/backup/report"
@@ -24,6 +28,7 @@ import (
 	"coffer/seal"
 	"coffer/test/need"
 	"coffer/test/testfiles"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -327,8 +332,8 @@ func TestReplacedStaysOnItsDisk(t *testing.T) {
 	f := newFixture(t)
 	disk := filepath.Join(f.dir, "media/disk")
 	must(t, os.MkdirAll(disk, 0o755))
-	must(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, ""))
-	defer func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) }()
+	must(t, testmount.Mount("tmpfs", disk, "tmpfs", 0, ""))
+	defer func() { must(t, testmount.Unmount(disk, testmount.Detach)) }()
 	f.write(map[string]string{"media/disk/dir/film": "saved", "here": "saved"})
 	f.backup()
 	before := map[string]string{"media/disk/dir/film": "mine", "here": "mine"}
@@ -369,7 +374,7 @@ func TestACLByName(t *testing.T) {
 			"\x04\x00\x00\x00\xff\xff\xff\xff\x10\x00\x04\x00\xff\xff\xff\xff\x20\x00\x00\x00\xff\xff\xff\xff")
 	}
 	p := filepath.Join(f.dir, "diary")
-	must(t, syscall.Setxattr(p, "system.posix_acl_access", acl(1), 0)) // daemon; bin is 2
+	must(t, unix.Setxattr(p, "system.posix_acl_access", acl(1), 0)) // daemon; bin is 2
 	f.backup()
 	if f.saved.Users[1] != "daemon" {
 		t.Errorf("the name of a user in an ACL is not kept: %v", f.saved.Users)
@@ -378,7 +383,7 @@ func TestACLByName(t *testing.T) {
 	must(t, os.Remove(p))
 	f.restore()
 	got := make([]byte, 100)
-	n, err := syscall.Getxattr(p, "system.posix_acl_access", got)
+	n, err := unix.Getxattr(p, "system.posix_acl_access", got)
 	if err != nil || string(got[:n]) != string(acl(2)) {
 		t.Errorf("the ACL is %q, %v", got[:max(n, 0)], err)
 	}

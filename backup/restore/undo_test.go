@@ -1,3 +1,5 @@
+//go:build unix
+
 package restore
 
 import (
@@ -7,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"coffer/backup/tree"
 	"coffer/test/testfiles"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 )
 
@@ -133,7 +135,7 @@ func TestUndoAttributes(t *testing.T) {
 		p := filepath.Join(f.dir, name)
 		info, err := os.Stat(p)
 		must(t, err)
-		must(t, syscall.Setxattr(p, "system.posix_acl_access", acl, 0))
+		must(t, unix.Setxattr(p, "system.posix_acl_access", acl, 0))
 		if os.Geteuid() == 0 {
 			must(t, os.Chown(p, 12, 34))
 		}
@@ -285,8 +287,8 @@ func TestUndoWithoutRecord(t *testing.T) {
 	}
 	f.backup()
 	disk, to := t.TempDir(), t.TempDir()
-	must(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=4k"))
-	defer func() { must(t, syscall.Unmount(disk, syscall.MNT_DETACH)) }()
+	must(t, testmount.Mount("tmpfs", disk, "tmpfs", 0, "size=4k"))
+	defer func() { must(t, testmount.Unmount(disk, testmount.Detach)) }()
 	rep, err := Run(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: to, Record: filepath.Join(disk, "record")})
 	if err != nil || rep.Files != 50 || len(rep.Failed) > 0 || !strings.Contains(rep.NoUndo, "no space left") {
 		t.Errorf("%d files, failed %+v, %v", rep.Files, rep.Failed, err)
@@ -304,8 +306,8 @@ func TestReplacedInBindMount(t *testing.T) {
 	f := newFixture(t)
 	f.write(map[string]string{"mounted/dir/file": "saved", "mounted/lost": "saved"})
 	dir := filepath.Join(f.dir, "mounted")
-	must(t, syscall.Mount(dir, dir, "", syscall.MS_BIND, ""))
-	defer func() { must(t, syscall.Unmount(dir, syscall.MNT_DETACH)) }()
+	must(t, testmount.Mount(dir, dir, "", testmount.Bind, ""))
+	defer func() { must(t, testmount.Unmount(dir, testmount.Detach)) }()
 	f.backup()
 	must(t, os.Remove(filepath.Join(dir, "lost")))
 	f.write(map[string]string{"mounted/dir/file": "mine"})

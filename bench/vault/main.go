@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command vault measures a vault of three servers on this machine: how long a recovery takes, without Argon2, and how
 // many guesses a second the servers answer. Recoveries use SoftHSM tokens. Guesses use keys in memory, because SoftHSM
 // can only evaluate about a thousand guesses a second. TestManyAccounts in package ledger measures a million accounts.

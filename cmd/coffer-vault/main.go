@@ -1,3 +1,5 @@
+//go:build linux
+
 // Coffer-vault runs a server of a vault. Its commands are up, status and down. Everything else happens on the owner's
 // computer, with "coffer friends".
 //

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package keystore opens the token of a vault server, and derives the server's TLS key from it. The token is SoftHSM, a
 // TPM or a PKCS#11 module.
 //

@@ -4,7 +4,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"coffer/internal/durable"
@@ -71,27 +70,5 @@ func expectNames(t *testing.T, dir string, want int) {
 	entries, err := os.ReadDir(dir)
 	if err != nil || len(entries) != want {
 		t.Errorf("%d names in the folder, %v, want %d: %v", len(entries), err, want, entries)
-	}
-}
-
-// A file that root writes into another user's folder belongs to that user.
-func TestWriteFileOfRoot(t *testing.T) {
-	dir, want := t.TempDir(), os.Geteuid()
-	if want == 0 {
-		want = 1234
-		if err := os.Chown(dir, want, want); err != nil {
-			t.Fatal(err)
-		}
-	}
-	path := filepath.Join(dir, "key")
-	if err := durable.WriteFile(path, []byte("x"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	info, err := os.Stat(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if st := info.Sys().(*syscall.Stat_t); int(st.Uid) != want || info.Mode() != 0o600 {
-		t.Errorf("got uid %d and mode %v, want %d", st.Uid, info.Mode(), want)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build !windows && !darwin
+
 package power
 
 import (

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -112,13 +111,6 @@ func field(p *testuser.Process, file, after string, n int) (value float64) {
 		value, _ = strconv.ParseFloat(strings.Fields(rest)[n], 64)
 	}
 	return value
-}
-
-// OwnCPU returns the processor time of this process in seconds.
-func OwnCPU() float64 {
-	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // fails only for wrong arguments
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano()).Seconds()
 }
 
 // TouchMemory writes a file of size bytes, and deletes it. Call it before a measurement. A virtual machine returns free

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package chaos tests a vault of real coffer-vault processes under faults. The tests kill servers, cut their network,
 // fill their disks, restore old disks, flood them, and make a hostile server the leader. Meanwhile, a thief guesses.
 // The tests check the promises of vault/PROTOCOL.md.

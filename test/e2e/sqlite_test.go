@@ -72,7 +72,7 @@ func (m *machine) startWriter(args string) (kill func()) {
 	defer count.Close()
 	var noticed strings.Builder
 	cmd := exec.Command("/usr/bin/python3", append([]string{"testdata/writer.py", m.Path("src", "app.db")}, strings.Fields(args)...)...)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = count, &noticed, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = count, &noticed, testuser.DiesWithTest(syscall.SIGKILL)
 	must(m.T, cmd.Start())
 	kill = sync.OnceFunc(func() {
 		cmd.Process.Kill()

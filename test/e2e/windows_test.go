@@ -89,7 +89,7 @@ const stateOnWindows = "AppData/Local/coffer/state"
 // powerOn starts Wine's server. If the test process is killed, the server ends with all its programs.
 func (w *onWindows) powerOn() {
 	server := w.linux.Command("wineserver", "--foreground", "--persistent")
-	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGINT}
+	server.SysProcAttr = testuser.DiesWithTest(syscall.SIGINT)
 	testuser.Background(w.t, server)
 
 	// A program that starts before the server has made its folder would choose another folder.

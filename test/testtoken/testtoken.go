@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package testtoken makes tokens for tests: SoftHSM, the software token of NSS, and the TPM emulator swtpm. It never
 // uses a device of the machine.
 package testtoken

@@ -32,7 +32,7 @@ func Background(t testing.TB, cmd *exec.Cmd) *Process {
 	p, started := &Process{cmd, t, log, make(chan struct{})}, make(chan error)
 	cmd.Stdout, cmd.Stderr = log, log
 	if cmd.SysProcAttr == nil {
-		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		cmd.SysProcAttr = DiesWithTest(syscall.SIGKILL)
 	}
 	go func() {
 		runtime.LockOSThread() // Pdeathsig fires when the starting thread ends, so no other goroutine may end it

@@ -1,3 +1,5 @@
+//go:build unix
+
 package scan
 
 import (
@@ -27,6 +29,7 @@ import (
 	"coffer/seal"
 	"coffer/test/need"
 	"coffer/test/testfiles"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
@@ -230,10 +233,10 @@ func TestBindMountDisappears(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(other, "photo"), []byte("smile"), 0o644))
 	f.write("disk/under", "the mount")
 	disk := filepath.Join(f.src, "disk")
-	must(t, syscall.Mount(other, disk, "", syscall.MS_BIND, ""))
+	must(t, testmount.Mount(other, disk, "", testmount.Bind, ""))
 	want := map[string]string{"disk": "/", "disk/photo": "smile"}
 	f.want(f.scan(), want)
-	must(t, syscall.Unmount(disk, 0))
+	must(t, testmount.Unmount(disk, 0))
 	r := f.scan()
 	want["disk/under"] = "the mount"
 	f.want(r, want)
@@ -266,14 +269,14 @@ func TestDiskIsUnpluggedMeanwhile(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(other, "photo"), []byte("smile"), 0o644))
 	disk := filepath.Join(f.src, "disk")
 	must(t, os.Mkdir(disk, 0o755))
-	must(t, syscall.Mount(other, disk, "", syscall.MS_BIND, ""))
+	must(t, testmount.Mount(other, disk, "", testmount.Bind, ""))
 	top, err := osfs.Open(f.src)
 	must(t, err)
 	defer top.Close()
 	unplug := func() {}
 	source := func(o *Options) { o.Files = enteredDir{osDir{top}, unplug} }
 	f.scan(source)
-	unplug = func() { must(t, syscall.Unmount(disk, 0)) }
+	unplug = func() { must(t, testmount.Unmount(disk, 0)) }
 	r := f.scan(source)
 	f.want(r, map[string]string{"a": "/", "a/letter": "dear", "disk": "/", "disk/photo": "smile"})
 	if len(r.Report.Failed) != 1 || r.Report.Failed[0].Path != disk {

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Package tpm makes and uses the keys of one vault server in a TPM 2.0. The TPM wraps each key, and stores nothing.
 //
 // A [Token] has the methods and errors of [hsm.Token]. hsm/DESIGN.md describes the keys.

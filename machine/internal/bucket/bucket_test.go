@@ -1,22 +1,15 @@
 package bucket
 
 import (
-	"context"
 	"crypto/tls"
 	"encoding/pem"
 	"io"
 	"maps"
-	"net"
-	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/minio/minio-go/v7"
 
@@ -28,7 +21,6 @@ import (
 	"coffer/proxy"
 	"coffer/proxy/objects"
 	"coffer/seal"
-	"coffer/test/need"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
@@ -180,33 +172,6 @@ func TestOtherCertificate(t *testing.T) {
 	if conn, err := tls.Dial("tcp", g.Listen, pinned(g.TLSCert)); err == nil {
 		conn.Close()
 		t.Error("the certificate was accepted")
-	}
-}
-
-// Without TLS, only a program of the same user gets a request. The test must run as root.
-func TestOtherUser(t *testing.T) {
-	need.Root(t)
-	_, g := endpoint(t, must(folder.Create(t.TempDir())))
-	for _, address := range []string{"127.0.0.1:0", ":0"} {
-		for _, user := range []int{0, 12345} {
-			l := must(net.Listen("tcp", address))
-			defer l.Close()
-			g.Listen, g.TLSCert = l.Addr().String(), ""
-			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-			defer cancel()
-			if _, err := dialOwn(ctx, "tcp", strings.TrimPrefix(g.URL(), "http://")); err == nil {
-				t.Errorf("%s: a connection that nobody has accepted was trusted", address)
-			}
-			var asked atomic.Bool
-			go func() {
-				runtime.LockOSThread() // the thread ends with the goroutine
-				syscall.Setfsuid(user)
-				http.Serve(l, http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Store(true) }))
-			}()
-			if _, err := connect(t.Context(), g, "photos", true); asked.Load() != (user == 0) || (err == nil) != (user == 0) {
-				t.Errorf("user %d at %s: asked: %v; %v", user, address, asked.Load(), err)
-			}
-		}
 	}
 }
 

@@ -16,3 +16,8 @@ func TransportOf(uid int) *http.Transport {
 	}}
 	return &http.Transport{DialContext: dialer.DialContext, DisableKeepAlives: true}
 }
+
+// DiesWithTest returns the attributes of a process that gets a signal when the thread that has started it ends.
+func DiesWithTest(signal syscall.Signal) *syscall.SysProcAttr {
+	return &syscall.SysProcAttr{Pdeathsig: signal}
+}
