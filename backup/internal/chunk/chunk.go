@@ -32,16 +32,19 @@ const (
 // Hasher computes IDs. It is not safe for concurrent use.
 type Hasher struct{ h *blake3.Hasher }
 
+// NewHasher returns a Hasher whose key is derived from secret.
 func NewHasher(secret [32]byte) *Hasher {
 	var key [32]byte
 	blake3.DeriveKey(contextID, secret[:], key[:])
 	h, err := blake3.NewKeyed(key[:])
 	if err != nil {
-		panic(err) // never happens, because the key has the right length
+		// This never happens, because the key has the right length.
+		panic(err)
 	}
 	return &Hasher{h}
 }
 
+// Sum returns the ID of a chunk.
 func (h *Hasher) Sum(data []byte) (id ID) {
 	h.h.Reset()
 	h.h.Write(data)
@@ -67,8 +70,10 @@ const MaxLen = 64 << 20
 
 // Check returns an error if a parameter is out of range.
 func (p Params) Check() error {
-	if p.Min < window || p.Normal < p.Min || p.Max < p.Normal || p.Max > MaxLen ||
-		p.Candidate < 1 || p.Candidate > 24 || p.Long < 0 || p.Short < p.Long || p.Short > 32 {
+	lengthsFit := window <= p.Min && p.Min <= p.Normal && p.Normal <= p.Max && p.Max <= MaxLen
+	candidateFits := 1 <= p.Candidate && p.Candidate <= 24
+	bitsFit := 0 <= p.Long && p.Long <= p.Short && p.Short <= 32
+	if !lengthsFit || !candidateFits || !bitsFit {
 		return fmt.Errorf("chunk parameters %+v are out of range", p)
 	}
 	return nil
@@ -86,10 +91,12 @@ type Cutter struct {
 	in, out   []byte // 16 bytes each; fields, so that a call allocates nothing
 }
 
+// NewCutter returns a Cutter whose table and key are derived from secret.
 func NewCutter(p Params, secret [32]byte) (*Cutter, error) {
 	if err := p.Check(); err != nil {
 		return nil, err
 	}
+
 	var raw [256 * 8]byte
 	blake3.DeriveKey(contextGear, secret[:], raw[:])
 	c := &Cutter{params: p, table: new([256]uint64), in: make([]byte, 16), out: make([]byte, 16)}
@@ -97,6 +104,7 @@ func NewCutter(p Params, secret [32]byte) (*Cutter, error) {
 		c.table[i] = binary.LittleEndian.Uint64(raw[i*8:])
 	}
 	c.candidate = (1<<p.Candidate - 1) << (64 - p.Candidate)
+
 	var key [32]byte
 	blake3.DeriveKey(contextCut, secret[:], key[:])
 	block, err := aes.NewCipher(key[:])
@@ -110,10 +118,12 @@ func NewCutter(p Params, secret [32]byte) (*Cutter, error) {
 // Clone returns a Cutter for another goroutine.
 func (c *Cutter) Clone() *Cutter {
 	d := *c
-	d.in, d.out = make([]byte, 16), make([]byte, 16)
+	d.in = make([]byte, 16)
+	d.out = make([]byte, 16)
 	return &d
 }
 
+// Params returns the parameters of c.
 func (c *Cutter) Params() Params { return c.params }
 
 // Cut returns the length of the first chunk of data. data must have at least Max bytes, or contain the
@@ -122,11 +132,15 @@ func (c *Cutter) Cut(data []byte) int {
 	if len(data) <= c.params.Min {
 		return len(data)
 	}
+
 	var h uint64
 	for _, b := range data[c.params.Min-window : c.params.Min] {
 		h = h<<1 + c.table[b]
 	}
-	normal, end := min(c.params.Normal, len(data)), min(c.params.Max, len(data))
+
+	// Borders are rare before Normal, and frequent after it.
+	normal := min(c.params.Normal, len(data))
+	end := min(c.params.Max, len(data))
 	i, h := c.border(data, h, c.params.Min, normal, c.params.Short)
 	if i < normal {
 		return i + 1
@@ -167,6 +181,7 @@ func scan(data []byte, h uint64, i, end int, mask uint64, t *[256]uint64) (int, 
 		h5 := h3<<2 + t[q[4]]<<1 + t[q[5]]
 		h6 := h5<<1 + t[q[6]]
 		h7 := h5<<2 + t[q[6]]<<1 + t[q[7]]
+
 		if h0&mask == 0 || h1&mask == 0 || h2&mask == 0 || h3&mask == 0 ||
 			h4&mask == 0 || h5&mask == 0 || h6&mask == 0 || h7&mask == 0 {
 			for k, x := range [8]uint64{h0, h1, h2, h3, h4, h5, h6, h7} {
@@ -177,6 +192,7 @@ func scan(data []byte, h uint64, i, end int, mask uint64, t *[256]uint64) (int, 
 		}
 		h = h7
 	}
+
 	for ; i < end; i++ {
 		h = h<<1 + t[data[i]]
 		if h&mask == 0 {

@@ -21,6 +21,7 @@ func Flat(data []byte) bool {
 	if len(data) < sampleBlock {
 		return false
 	}
+
 	var count [256]uint16
 	n := 0
 	step := max(len(data)/(sampleMax/sampleBlock), sampleBlock)
@@ -30,6 +31,7 @@ func Flat(data []byte) bool {
 		}
 		n += sampleBlock
 	}
+
 	sum := 0.0
 	for _, c := range count {
 		if c > 0 {
@@ -37,7 +39,8 @@ func Flat(data []byte) bool {
 		}
 	}
 	entropy := log2[n] - sum/float64(n)
-	// In a sample of n random bytes, the measured entropy is only about 8 - 184/n bits (Miller's bias). Accept slightly
-	// less.
+
+	// In a sample of n random bytes, the measured entropy is only about 8 - 184/n bits (Miller's bias). Accept
+	// slightly less.
 	return entropy > 8-230/float64(n)-0.1
 }

@@ -7,8 +7,8 @@ import (
 	"math"
 )
 
-// Reader reads fields from the beginning of a record. After an error, all results are zero. It accepts
-// only the shortest form of a number, so a record has only one encoding.
+// Reader reads fields from the beginning of its input. After an error, all results are zero. It accepts
+// only the shortest form of a number, so a value has only one encoding.
 type Reader struct {
 	rest   []byte
 	format error
@@ -43,7 +43,8 @@ func (r *Reader) End() error {
 // Uvarint reads the result of [binary.AppendUvarint].
 func (r *Reader) Uvarint() uint64 {
 	v, n := binary.Uvarint(r.rest)
-	if n <= 0 || n > 1 && r.rest[n-1] == 0 {
+	notShortest := n > 1 && r.rest[n-1] == 0
+	if n <= 0 || notShortest {
 		r.Fail("number")
 		return 0
 	}
@@ -77,7 +78,7 @@ func (r *Reader) Int64() int64 {
 	return int64(v)
 }
 
-// Length reads the number of items that follow. It fails if the record has fewer than size bytes for each item, so a
+// Length reads the number of items that follow. It fails if the input has fewer than size bytes for each item, so a
 // forged number cannot make the caller allocate much memory.
 func (r *Reader) Length(size int) int {
 	v := r.Uvarint()

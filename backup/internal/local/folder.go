@@ -66,10 +66,12 @@ func (f *Folder) lists(id chunk.ID) bool {
 func (f *Folder) reload() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+
 	files, _ := os.ReadDir(f.Dir)
 	now := make(map[string]*Trees)
 	for _, file := range files {
-		name, path := file.Name(), filepath.Join(f.Dir, file.Name())
+		name := file.Name()
+		path := filepath.Join(f.Dir, name)
 		if t := f.open[name]; t != nil && t.grow(path) {
 			now[name] = t
 			delete(f.open, name)
@@ -77,6 +79,7 @@ func (f *Folder) reload() {
 			now[name] = OpenTrees(path, f.Sum)
 		}
 	}
+
 	for _, t := range f.open {
 		t.Close()
 	}
@@ -92,14 +95,18 @@ func Keep(dir string, id chunk.ID, node []byte) {
 	if dir == "" {
 		return
 	}
+
 	path := filepath.Join(dir, "read")
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return
 	}
-	_, err = f.Write(append(entryHeader(id, node), node...))
-	info, serr := f.Stat()
-	if errors.Join(err, serr, f.Close()) != nil || info.Size() > mostKept { // readers find nothing after an incomplete record
+	_, writeErr := f.Write(append(entryHeader(id, node), node...))
+	info, statErr := f.Stat()
+	closeErr := f.Close()
+
+	// Readers find nothing after an incomplete entry.
+	if errors.Join(writeErr, statErr, closeErr) != nil || info.Size() > mostKept {
 		os.Remove(path)
 	}
 }

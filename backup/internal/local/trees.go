@@ -4,6 +4,7 @@ package local
 
 import (
 	"bufio"
+	"cmp"
 	"crypto/rand"
 	"encoding/binary"
 	"fmt"
@@ -15,7 +16,7 @@ import (
 )
 
 const (
-	entryHeaderSize = 32 + 4 // a cache is a sequence of records: id 32, length 4 (little-endian), node
+	entryHeaderSize = 32 + 4 // a cache is a sequence of entries: id 32, length 4 (little-endian), node
 	unfinished      = ".new" // suffix of a cache that is being written
 )
 
@@ -27,12 +28,12 @@ func entryHeader(id chunk.ID, node []byte) []byte {
 // into memory, because a damaged disk would then crash the process.
 type Trees struct {
 	file    *os.File // nil if there is no cache
-	end     int64    // of the records in at
+	end     int64    // of the entries in extents
 	extents map[chunk.ID]extent
 	sum     func([]byte) chunk.ID
 }
 
-// extent is where a record is in the file.
+// extent is where an entry is in the file.
 type extent struct {
 	off int64
 	n   uint32 // bytes of the node
@@ -42,34 +43,41 @@ type extent struct {
 // the id of a node.
 func OpenTrees(path string, sum func([]byte) chunk.ID) *Trees {
 	p := &Trees{sum: sum, extents: make(map[chunk.ID]extent)}
-	p.file, _ = os.OpenInRoot(filepath.Split(path)) // after os.Open, Windows would not let Commit rename the file
+
+	// After os.Open, Windows would not let Commit rename the file.
+	p.file, _ = os.OpenInRoot(filepath.Split(path))
 	p.grow(path)
 	return p
 }
 
-// grow reads the records that were appended to the file. It returns false if path names another file now.
+// grow reads the entries that were appended to the file. It returns false if path names another file now.
 func (p *Trees) grow(path string) bool {
-	open, err := p.file.Stat()
-	now, nerr := os.Stat(path)
-	if err != nil || nerr != nil || !os.SameFile(open, now) {
+	open, openErr := p.file.Stat()
+	named, namedErr := os.Stat(path)
+	if openErr != nil || namedErr != nil || !os.SameFile(open, named) {
 		return false
 	}
-	var buffer [4 << 10]byte // small, because most of the file is skipped
-	var b []byte             // the file from p.end on
+
+	// The buffer is small, because most of the file is skipped. ahead is the part of it from p.end on.
+	var buffer [4 << 10]byte
+	var ahead []byte
 	for p.end+entryHeaderSize <= open.Size() {
-		if len(b) < entryHeaderSize {
+		if len(ahead) < entryHeaderSize {
 			n, _ := p.file.ReadAt(buffer[:], p.end)
-			if b = buffer[:n]; n < entryHeaderSize {
+			if n < entryHeaderSize {
 				break
 			}
+			ahead = buffer[:n]
 		}
-		n := binary.LittleEndian.Uint32(b[32:])
-		length := entryHeaderSize + int64(n)
+
+		nodeSize := binary.LittleEndian.Uint32(ahead[32:])
+		length := entryHeaderSize + int64(nodeSize)
 		if p.end+length > open.Size() {
 			break
 		}
-		p.extents[chunk.ID(b)] = extent{p.end, n}
-		p.end, b = p.end+length, b[min(length, int64(len(b))):]
+		p.extents[chunk.ID(ahead)] = extent{off: p.end, n: nodeSize}
+		p.end += length
+		ahead = ahead[min(length, int64(len(ahead))):]
 	}
 	return true
 }
@@ -80,8 +88,14 @@ func (p *Trees) Node(id chunk.ID) []byte {
 	if !ok {
 		return nil
 	}
+
 	data := make([]byte, at.n)
-	if _, err := p.file.ReadAt(data, at.off+entryHeaderSize); err != nil || p.sum(data) != id { // a damaged node must not get into a snapshot
+	if _, err := p.file.ReadAt(data, at.off+entryHeaderSize); err != nil {
+		return nil
+	}
+
+	// A damaged node must not get into a snapshot.
+	if p.sum(data) != id {
 		return nil
 	}
 	return data
@@ -92,7 +106,8 @@ func (p *Trees) Close() {
 	if p.file != nil {
 		p.file.Close()
 	}
-	p.file, p.extents = nil, nil
+	p.file = nil
+	p.extents = nil
 }
 
 // TreeWriter writes the cache for the next run. After an error, there will be no cache.
@@ -112,7 +127,9 @@ func NewTreeWriter(path string) *TreeWriter {
 	if path == "" {
 		return t
 	}
-	if t.file, t.err = os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600); t.err != nil {
+
+	t.file, t.err = os.OpenFile(path+unfinished, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o600)
+	if t.err != nil {
 		return t
 	}
 	t.buffer = bufio.NewWriterSize(t.file, 64<<10)
@@ -129,6 +146,7 @@ func (t *TreeWriter) Add(id chunk.ID, node []byte) {
 	if _, ok := t.seen[id]; ok {
 		return
 	}
+
 	t.seen[id] = extent{t.end, uint32(len(node))}
 	t.end += entryHeaderSize + int64(len(node))
 	t.buffer.Write(entryHeader(id, node))
@@ -169,15 +187,16 @@ func (t *TreeWriter) Commit() error {
 	if t.file == nil {
 		return t.err
 	}
-	err := t.buffer.Flush()
-	if cerr := t.file.Close(); err == nil {
-		err = cerr
+
+	flushErr := t.buffer.Flush()
+	closeErr := t.file.Close()
+	t.file = nil
+	t.buffer = nil
+	if err := cmp.Or(flushErr, closeErr); err != nil {
+		return fmt.Errorf("writing the cache of directories: %w", err)
 	}
-	t.file, t.buffer = nil, nil
-	if err == nil {
-		err = replace(t.path+unfinished, t.path)
-	}
-	if err != nil {
+
+	if err := replace(t.path+unfinished, t.path); err != nil {
 		return fmt.Errorf("writing the cache of directories: %w", err)
 	}
 	return nil
@@ -186,11 +205,16 @@ func (t *TreeWriter) Commit() error {
 // replace is like [os.Rename]. Windows cannot replace a file that is open, so then it moves that file away first.
 func replace(from, to string) error {
 	err := os.Rename(from, to)
-	if old := to + rand.Text() + unfinished; err != nil && os.Rename(to, old) == nil {
-		defer os.Remove(old)
-		return os.Rename(from, to)
+	if err == nil {
+		return nil
 	}
-	return err
+
+	old := to + rand.Text() + unfinished
+	if os.Rename(to, old) != nil {
+		return err
+	}
+	defer os.Remove(old)
+	return os.Rename(from, to)
 }
 
 // Abort deletes the new cache.

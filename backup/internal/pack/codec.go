@@ -13,11 +13,13 @@ type Compressor struct {
 	buf     []byte
 }
 
+// NewCompressor returns a Compressor with its own memory. See also [GetCompressor].
 func NewCompressor() *Compressor {
 	z, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
 		zstd.WithEncoderCRC(false), zstd.WithWindowSize(1<<20))
 	if err != nil {
-		panic(err) // only if the options are wrong
+		// This happens only if the options are wrong.
+		panic(err)
 	}
 	return &Compressor{encoder: z}
 }
@@ -37,7 +39,8 @@ var decompressor = sync.OnceValue(func() *zstd.Decoder {
 	z, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(0), zstd.WithDecoderLowmem(true),
 		zstd.WithDecoderMaxMemory(MaxPlain), zstd.WithDecoderMaxWindow(8<<20))
 	if err != nil {
-		panic(err) // only if the options are wrong
+		// This happens only if the options are wrong.
+		panic(err)
 	}
 	return z
 })
@@ -47,10 +50,12 @@ func Decompress(dst, stored []byte, size int) ([]byte, error) {
 	if size > MaxPlain {
 		return nil, fmt.Errorf("segment of %d bytes: %w", size, ErrFormat)
 	}
+
 	at := len(dst)
 	if cap(dst)-at < size {
 		dst = append(make([]byte, 0, at+size), dst...)
 	}
+
 	out, err := decompressor().DecodeAll(stored, dst)
 	if err != nil {
 		return nil, fmt.Errorf("decompressing: %w: %w", ErrFormat, err)

@@ -7,7 +7,7 @@ import (
 	"coffer/backup/internal/field"
 )
 
-// decoder reads the fields of a record.
+// decoder reads the fields of a manifest.
 type decoder struct{ field.Reader }
 
 func (d *decoder) manifest() *Manifest {
@@ -16,9 +16,11 @@ func (d *decoder) manifest() *Manifest {
 	return r
 }
 
-// body reads a record without its name.
+// body reads a manifest without its name.
 func (d *decoder) body(r *Manifest) {
 	r.Size = binary.LittleEndian.Uint32(d.Bytes(4))
+
+	// A segment has at least its flags and two numbers.
 	r.Segments = make([]Segment, d.Length(3))
 	for i := range r.Segments {
 		if d.Err() != nil {
@@ -26,6 +28,7 @@ func (d *decoder) body(r *Manifest) {
 		}
 		d.segment(&r.Segments[i])
 	}
+
 	if d.Err() == nil && (r.Size > MaxPlain || r.stored() > int64(r.Size)) {
 		d.Fail("segments are larger than the pack")
 	}
@@ -36,8 +39,10 @@ func (d *decoder) segment(s *Segment) {
 	if flags&^(flagTree|flagCompressed) != 0 {
 		d.Fail("flags of segment")
 	}
-	s.Tree, s.Compressed = flags&flagTree != 0, flags&flagCompressed != 0
+	s.Tree = flags&flagTree != 0
+	s.Compressed = flags&flagCompressed != 0
 	s.Stored = d.Uint32()
+
 	n := d.Length(len(chunk.ID{}) + 1)
 	if n > MaxChunks {
 		d.Fail("count of chunks")
@@ -47,11 +52,13 @@ func (d *decoder) segment(s *Segment) {
 	plain := 0
 	for i := range s.Chunks {
 		s.Chunks[i] = Chunk{ID: chunk.ID(d.Bytes(32)), Len: d.Uint32()}
-		if plain += int(s.Chunks[i].Len); plain > chunk.MaxLen {
+		plain += int(s.Chunks[i].Len)
+		if plain > chunk.MaxLen {
 			d.Fail("length of segment")
 			return
 		}
 	}
+
 	if !s.Compressed && d.Err() == nil && int(s.Stored) != plain {
 		d.Fail("stored length of segment")
 	}

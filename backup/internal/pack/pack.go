@@ -1,8 +1,8 @@
 // Package pack defines the formats of packs and index objects: the layout of a pack, the compression
-// of its segments, and the records that describe a pack. It does no I/O.
+// of its segments, and the manifests that describe a pack. It does no I/O.
 //
 //	pack    = segment* zero* footer tail
-//	footer  = record, without the name
+//	footer  = manifest, without the name
 //	tail    = length of footer 4, magic "cpk1" 4      (integers little-endian)
 //
 // A segment contains one or more chunks, compressed together. Zeros hide the exact size of the pack.
@@ -83,7 +83,9 @@ func Padded(n int) int {
 func AppendEnd(segments int, r *Manifest) []byte {
 	r.Size = 0
 	total := Padded(segments + len(r.End()))
-	r.Size = uint32(total) // does not change the length of the footer, because it has a fixed width
+
+	// This does not change the length of the footer, because the size has a fixed width.
+	r.Size = uint32(total)
 	footer := r.End()
 	return append(make([]byte, total-segments-len(footer), total-segments), footer...)
 }
@@ -115,6 +117,7 @@ func ParseFooter(n Name, footer []byte, size int64) (*Manifest, error) {
 	if err := d.End(); err != nil {
 		return nil, fmt.Errorf("footer of pack: %w", err)
 	}
+
 	if int64(r.Size) != size || r.stored() > size-int64(len(footer))-TailSize {
 		return nil, fmt.Errorf("footer of pack: sizes do not fit: %w", ErrFormat)
 	}
@@ -169,9 +172,10 @@ func (r *Manifest) Len() (n int) {
 	return n
 }
 
-// atMost returns an upper limit for the length of the encoded record. Numbers have at most five bytes.
+// atMost returns an upper limit for the length of the encoded manifest. Numbers have at most five bytes.
 func (r *Manifest) atMost() int { return 25 + 11*len(r.Segments) + 37*r.Len() }
 
+// stored returns the size of all segments in the pack.
 func (r *Manifest) stored() (n int64) {
 	for i := range r.Segments {
 		n += int64(r.Segments[i].Stored)
@@ -185,17 +189,17 @@ const (
 	flagCompressed = 2
 )
 
-// Append appends the encoded record:
+// Append appends the encoded manifest:
 //
-//	record  = name 16, size 4, uvarint count, segment*
-//	segment = flags 1 (1 tree, 2 zstd), uvarint stored, uvarint count, chunk*
-//	chunk   = id 32, uvarint length
+//	manifest = name 16, size 4, uvarint count, segment*
+//	segment  = flags 1 (1 tree, 2 zstd), uvarint stored, uvarint count, chunk*
+//	chunk    = id 32, uvarint length
 func (r *Manifest) Append(b []byte) []byte {
 	b = slices.Grow(b, r.atMost())
 	return r.appendBody(append(b, r.Name[:]...))
 }
 
-// appendBody appends the record without its name.
+// appendBody appends the manifest without its name.
 func (r *Manifest) appendBody(b []byte) []byte {
 	b = binary.LittleEndian.AppendUint32(b, r.Size)
 	b = binary.AppendUvarint(b, uint64(len(r.Segments)))
@@ -208,6 +212,7 @@ func (r *Manifest) appendBody(b []byte) []byte {
 		if s.Compressed {
 			flags |= flagCompressed
 		}
+
 		b = append(b, flags)
 		b = binary.AppendUvarint(b, uint64(s.Stored))
 		b = binary.AppendUvarint(b, uint64(len(s.Chunks)))
@@ -228,10 +233,12 @@ type Index struct {
 
 // Split returns parts of about size bytes, at least one. The last part has the list Replaces.
 func (x *Index) Split(size int) []*Index {
-	parts, filled := []*Index{{}}, 0
+	parts := []*Index{{}}
+	filled := 0
 	for _, r := range x.Manifests {
 		if filled >= size {
-			parts, filled = append(parts, &Index{}), 0
+			parts = append(parts, &Index{})
+			filled = 0
 		}
 		last := parts[len(parts)-1]
 		last.Manifests = append(last.Manifests, r)
@@ -241,13 +248,14 @@ func (x *Index) Split(size int) []*Index {
 	return parts
 }
 
-// Append appends the encoded index: uvarint count, name*; uvarint count, record*.
+// Append appends the encoded index: uvarint count, name*; uvarint count, manifest*.
 func (x *Index) Append(b []byte) []byte {
 	size := 10 + 16*len(x.Replaces)
 	for _, r := range x.Manifests {
 		size += r.atMost()
 	}
 	b = slices.Grow(b, size)
+
 	b = binary.AppendUvarint(b, uint64(len(x.Replaces)))
 	for _, n := range x.Replaces {
 		b = append(b, n[:]...)
@@ -266,12 +274,16 @@ func ParseIndex(b []byte) (*Index, error) {
 	for range d.Length(16) {
 		x.Replaces = append(x.Replaces, Name(d.Bytes(16)))
 	}
-	for range d.Length(21) {
+
+	// A manifest has at least a name, a size and a count.
+	const minManifest = 16 + 4 + 1
+	for range d.Length(minManifest) {
 		if d.Err() != nil {
 			break
 		}
 		x.Manifests = append(x.Manifests, d.manifest())
 	}
+
 	if err := d.End(); err != nil {
 		return nil, fmt.Errorf("index: %w", err)
 	}

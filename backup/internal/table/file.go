@@ -116,15 +116,15 @@ func (f *blockFile) has(at int64, block []byte) bool {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// appendChecksum completes the record at the end of b. size includes the checksum.
+// appendChecksum completes the row at the end of b. size includes the checksum.
 func appendChecksum(b []byte, size int, seed uint32) []byte {
 	return appendNumbers(b, crc32.Update(seed, castagnoli, b[len(b)-(size-crc32.Size):]))
 }
 
-// checksumFits verifies a record that appendChecksum has completed.
-func checksumFits(record []byte, seed uint32) bool {
-	end := len(record) - crc32.Size
-	return crc32.Update(seed, castagnoli, record[:end]) == number(record[end:], 0)
+// checksumFits verifies a row that appendChecksum has completed.
+func checksumFits(row []byte, seed uint32) bool {
+	end := len(row) - crc32.Size
+	return crc32.Update(seed, castagnoli, row[:end]) == number(row[end:], 0)
 }
 
 // appendNumbers appends numbers of four bytes each.

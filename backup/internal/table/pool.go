@@ -15,7 +15,7 @@ import (
 	"coffer/backup/internal/pack"
 )
 
-// The block of a pack has a record for each chunk, and then one for each segment. Each record ends with a checksum.
+// The block of a pack has a row for each chunk, and then one for each segment. Each row ends with a checksum.
 const (
 	idSize      = len(chunk.ID{})
 	chunkSize   = idSize + 4*4 + crc32.Size // id, segment, offset, length and stored size
@@ -41,8 +41,8 @@ type pool struct {
 	byName map[pack.Name]*entry
 	chunks int
 
-	// slots is a hash table with linear probing. A slot contains the number of a chunk plus one, and its tag is one byte
-	// of the id. So a lookup rarely reads the record of another chunk.
+	// slots is a hash table with linear probing. A slot contains the number of a chunk plus one, and its tag is one
+	// byte of the id. So a lookup rarely reads the row of another chunk.
 	slots []uint32
 	tags  []byte
 
@@ -66,23 +66,23 @@ func newPool(c Config) *pool {
 	return &pool{conf: c, byName: make(map[pack.Name]*entry), slots: make([]uint32, slots), tags: make([]byte, slots)}
 }
 
-// seed returns the seed for the checksum of the record at an offset of a block. So a record fits nowhere else.
+// seed returns the seed for the checksum of the row at an offset of a block. So a row fits nowhere else.
 func seed(name pack.Name, offset int) uint32 { return number(name[:], 0) + uint32(offset) }
 
 // encode returns the block of a pack.
 func encode(r *pack.Manifest) []byte {
-	places := SegmentInfos(r)
-	b := make([]byte, 0, r.Len()*chunkSize+len(places)*segmentSize)
+	segments := SegmentInfos(r)
+	b := make([]byte, 0, r.Len()*chunkSize+len(segments)*segmentSize)
 
 	r.Each(func(i int, off uint32, c pack.Chunk) {
-		plain := uint64(max(places[i].Plain, 1))
-		share := (uint64(c.Len)*uint64(places[i].Stored) + plain - 1) / plain
+		plain := uint64(max(segments[i].Plain, 1))
+		share := (uint64(c.Len)*uint64(segments[i].Stored) + plain - 1) / plain
 		start := len(b)
 		b = appendNumbers(append(b, c.ID[:]...), uint32(i), off, c.Len, uint32(share))
 		b = appendChecksum(b, chunkSize, seed(r.Name, start))
 	})
 
-	for _, p := range places {
+	for _, p := range segments {
 		var flags uint32
 		if p.Tree {
 			flags |= flagTree
@@ -163,8 +163,8 @@ func (p *pool) makeRoom(chunks int) {
 	p.tags = make([]byte, len(p.slots))
 	for n, e := range p.packs {
 		// After an error, the pool is broken.
-		if records, err := p.chunkRows(e); err == nil {
-			p.link(int(p.firsts[n]), records)
+		if rows, err := p.chunkRows(e); err == nil {
+			p.link(int(p.firsts[n]), rows)
 		}
 	}
 }
@@ -184,20 +184,20 @@ func (p *pool) next(i int) int {
 }
 
 // link gives each of some consecutive chunks the first free slot. n is the number of the first chunk.
-func (p *pool) link(n int, records []byte) {
-	for record := range slices.Chunk(records, chunkSize) {
-		i := p.home(record)
+func (p *pool) link(n int, rows []byte) {
+	for row := range slices.Chunk(rows, chunkSize) {
+		i := p.home(row)
 		for p.slots[i] != 0 {
 			i = p.next(i)
 		}
 		n++
 		p.slots[i] = uint32(n)
-		p.tags[i] = record[tagByte]
+		p.tags[i] = row[tagByte]
 	}
 }
 
-// each calls fn for each place of a chunk, with its number in the pack and its record. fn must not use the pool.
-func (p *pool) each(id chunk.ID, fn func(e *entry, n int, record []byte)) {
+// each calls fn for each location of a chunk, with its number in the pack and its row. fn must not use the pool.
+func (p *pool) each(id chunk.ID, fn func(e *entry, n int, row []byte)) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
 	for i := p.home(id[:]); p.slots[i] != 0; i = p.next(i) {
@@ -208,9 +208,9 @@ func (p *pool) each(id chunk.ID, fn func(e *entry, n int, record []byte)) {
 		after, _ := slices.BinarySearch(p.firsts, p.slots[i])
 		e := p.packs[after-1]
 		n := int(p.slots[i] - 1 - p.firsts[after-1])
-		record, err := p.read(e, n*chunkSize, 1, chunkSize)
-		if err == nil && chunk.ID(record) == id {
-			fn(e, n, record)
+		row, err := p.read(e, n*chunkSize, 1, chunkSize)
+		if err == nil && chunk.ID(row) == id {
+			fn(e, n, row)
 		}
 	}
 }
@@ -221,24 +221,24 @@ func (p *pool) segmentRows(e *entry) ([]byte, error) {
 	return p.read(e, int(e.chunks)*chunkSize, int(e.segments), segmentSize)
 }
 
-// read returns count records of one size, from an offset of a block. An error marks the pool as broken.
+// read returns count rows of one size, from an offset of a block. An error marks the pool as broken.
 func (p *pool) read(e *entry, offset, count, size int) ([]byte, error) {
 	if e.block != nil {
 		return e.block[offset : offset+count*size], nil
 	}
 
-	records := make([]byte, count*size)
-	if _, err := p.file.file.ReadAt(records, e.at+int64(offset)); err != nil {
+	rows := make([]byte, count*size)
+	if _, err := p.file.file.ReadAt(rows, e.at+int64(offset)); err != nil {
 		p.broken.Store(true)
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	for at := 0; at < len(records); at += size {
-		if !checksumFits(records[at:at+size], seed(e.name, offset+at)) {
+	for at := 0; at < len(rows); at += size {
+		if !checksumFits(rows[at:at+size], seed(e.name, offset+at)) {
 			p.broken.Store(true)
 			return nil, ErrDamaged
 		}
 	}
-	return records, nil
+	return rows, nil
 }
 
 // trim implements [Table.Trim].

@@ -1,8 +1,8 @@
-// Package table finds the packs and segments that contain a chunk. It knows every place of a chunk, and never moves or
-// forgets one. Only the [State] of a pack changes.
+// Package table finds the packs and segments that contain a chunk. It knows every location of a chunk, and never moves
+// or forgets one. Only the [State] of a pack changes.
 //
-// A Table keeps the places of its first chunks in memory, in 52 to 72 bytes each. It keeps the others in a file, which
-// later processes use again. A hash table in memory finds them, and takes 6 to 9 bytes for each chunk.
+// A Table keeps the locations of its first chunks in memory, in 52 to 72 bytes each. It keeps the others in a file,
+// which later processes use again. A hash table in memory finds them, and takes 6 to 9 bytes for each chunk.
 package table
 
 import (
@@ -76,7 +76,7 @@ func New(c Config) *Table { return &Table{pool: newPool(c)} }
 // once. Otherwise, the two are independent: each has its own packs, numbers and states, and they need no common lock.
 func (t *Table) Sibling() *Table { return &Table{pool: t.pool} }
 
-// Len returns the number of places. It is greater than each Slot.
+// Len returns the number of locations. It is greater than each Slot.
 func (t *Table) Len() int { return t.chunks }
 
 // Packs returns the number of packs.
@@ -111,13 +111,13 @@ func (t *Table) SetState(n int, s State) { t.packs[n].state = s }
 // Pack describes pack n with its segments.
 func (t *Table) Pack(n int) (Info, error) {
 	p := t.packs[n]
-	records, err := t.pool.segmentRows(p.entry)
+	rows, err := t.pool.segmentRows(p.entry)
 	if err != nil {
 		return Info{}, err
 	}
 
 	info := Info{Name: p.name, Size: p.size}
-	for b := range slices.Chunk(records, segmentSize) {
+	for b := range slices.Chunk(rows, segmentSize) {
 		info.Segments = append(info.Segments, SegmentInfo{
 			Off:        number(b, 0),
 			Stored:     number(b, 1),
@@ -147,28 +147,34 @@ func (t *Table) Add(r *pack.Manifest, s State) int {
 
 // SegmentInfos returns the segments of a pack.
 func SegmentInfos(r *pack.Manifest) []SegmentInfo {
-	places := make([]SegmentInfo, len(r.Segments))
+	infos := make([]SegmentInfo, len(r.Segments))
 	var at uint32
 	for i := range r.Segments {
 		s := &r.Segments[i]
-		places[i] = SegmentInfo{Off: at, Stored: s.Stored, Plain: uint32(s.Plain()), Tree: s.Tree, Compressed: s.Compressed}
+		infos[i] = SegmentInfo{
+			Off:        at,
+			Stored:     s.Stored,
+			Plain:      uint32(s.Plain()),
+			Tree:       s.Tree,
+			Compressed: s.Compressed,
+		}
 		at += s.Stored
 	}
-	return places
+	return infos
 }
 
-// each calls fn for each place of a chunk.
+// each calls fn for each location of a chunk.
 func (t *Table) each(id chunk.ID, fn func(Loc)) {
-	t.pool.each(id, func(e *entry, i int, record []byte) {
+	t.pool.each(id, func(e *entry, i int, row []byte) {
 		if n, ok := t.numberOf(e); ok {
-			fn(t.loc(n, i, record))
+			fn(t.loc(n, i, row))
 		}
 	})
 }
 
-// loc decodes the record of chunk i in pack n.
-func (t *Table) loc(n, i int, record []byte) Loc {
-	b := record[idSize:]
+// loc decodes the row of chunk i in pack n.
+func (t *Table) loc(n, i int, row []byte) Loc {
+	b := row[idSize:]
 	return Loc{
 		Pack:    n,
 		Segment: int(number(b, 0)),
@@ -179,25 +185,26 @@ func (t *Table) loc(n, i int, record []byte) Loc {
 	}
 }
 
-// compare orders places by the state of their packs, then by name. So concurrent prunes choose the same copy of a
+// compare orders locations by the state of their packs, then by name. So concurrent prunes choose the same copy of a
 // chunk.
 func (t *Table) compare(a, b Loc) int {
 	x, y := &t.packs[a.Pack], &t.packs[b.Pack]
 	return cmp.Or(cmp.Compare(x.state, y.state), x.name.Compare(y.name), cmp.Compare(a.Slot, b.Slot))
 }
 
-// All returns the places of a chunk, the best one first.
+// All returns the locations of a chunk, the best one first.
 func (t *Table) All(id chunk.ID) (all []Loc) {
 	t.each(id, func(l Loc) { all = append(all, l) })
 	slices.SortFunc(all, t.compare)
 	return all
 }
 
-// Lookup returns the best place of a chunk.
+// Lookup returns the best location of a chunk.
 func (t *Table) Lookup(id chunk.ID) (best Loc, found bool) {
 	t.each(id, func(l Loc) {
 		if !found || t.compare(l, best) < 0 {
-			best, found = l, true
+			best = l
+			found = true
 		}
 	})
 	return best, found
@@ -207,22 +214,24 @@ func (t *Table) Lookup(id chunk.ID) (best Loc, found bool) {
 func (t *Table) Has(id chunk.ID, except map[pack.Name]bool) (has bool) {
 	t.each(id, func(l Loc) {
 		p := &t.packs[l.Pack]
-		has = has || p.state == Valid && !except[p.name]
+		if p.state == Valid && !except[p.name] {
+			has = true
+		}
 	})
 	return has
 }
 
-// Visit calls visit for each place of each chunk. It returns an error if the Table is broken, also if an earlier lookup
-// has noticed that.
+// Visit calls visit for each location of each chunk. It returns an error if the Table is broken, also if an earlier
+// lookup has noticed that.
 func (t *Table) Visit(visit func(chunk.ID, Loc)) error {
 	for n, p := range t.packs {
-		records, err := t.pool.chunkRows(p.entry)
+		rows, err := t.pool.chunkRows(p.entry)
 		if err != nil {
 			return err
 		}
 		for i := range int(p.chunks) {
-			record := records[i*chunkSize:]
-			visit(chunk.ID(record), t.loc(n, i, record))
+			row := rows[i*chunkSize:]
+			visit(chunk.ID(row), t.loc(n, i, row))
 		}
 	}
 
