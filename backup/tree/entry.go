@@ -34,6 +34,7 @@ func (e *Entry) Append(b []byte) []byte {
 	if len(e.Holes) > 0 && e.Type == File {
 		flags |= hasHoles
 	}
+
 	b = appendString(b, e.Name)
 	b = append(b, byte(e.Type), flags)
 	b = binary.AppendUvarint(b, uint64(e.Mode))
@@ -45,6 +46,7 @@ func (e *Entry) Append(b []byte) []byte {
 	if flags&Linked != 0 {
 		b = binary.AppendUvarint(b, e.Device)
 	}
+
 	switch e.Type {
 	case File:
 		b = binary.AppendUvarint(b, uint64(e.Size))
@@ -69,6 +71,7 @@ func (e *Entry) Append(b []byte) []byte {
 		b = binary.AppendUvarint(b, uint64(e.Major))
 		b = binary.AppendUvarint(b, uint64(e.Minor))
 	}
+
 	if flags&hasXattr != 0 {
 		b = binary.AppendUvarint(b, uint64(len(e.Xattrs)))
 		for _, x := range e.Xattrs {
@@ -78,7 +81,7 @@ func (e *Entry) Append(b []byte) []byte {
 	return b
 }
 
-// decoder reads the fields of a record. The entries of a node share memory, because allocating it for
+// decoder reads the fields of a node. The entries of a node share memory, because allocating it for
 // each entry would take longer than reading the node.
 type decoder struct {
 	field.Reader
@@ -86,6 +89,7 @@ type decoder struct {
 	ids  []chunk.ID // the content of the entries so far
 }
 
+// string returns a part of d.text, so it allocates nothing.
 func (d *decoder) string() string {
 	n := d.Length(1)
 	d.Bytes(n)
@@ -108,7 +112,9 @@ func (d *decoder) memory(n int) []chunk.ID {
 
 func (d *decoder) name() string {
 	s := d.string()
-	if s == "" || len(s) > MaxName || s == "." || s == ".." || strings.IndexByte(s, '/') >= 0 || strings.IndexByte(s, 0) >= 0 {
+	reserved := s == "" || s == "." || s == ".."
+	forbiddenByte := strings.IndexByte(s, '/') >= 0 || strings.IndexByte(s, 0) >= 0
+	if reserved || forbiddenByte || len(s) > MaxName {
 		d.Fail("name")
 	}
 	return s
@@ -131,15 +137,20 @@ func (d *decoder) entry(e *Entry) {
 		d.Fail("flags")
 	}
 	e.Flags = flags &^ (hasXattr | hasHoles)
-	e.Mode, e.UID, e.GID = d.Uint32(), d.Uint32(), d.Uint32()
+
+	e.Mode = d.Uint32()
+	e.UID = d.Uint32()
+	e.GID = d.Uint32()
 	if e.Mode > 0o7777 {
 		d.Fail("mode")
 	}
-	e.Mtime, e.Ctime = d.time(), d.time()
+	e.Mtime = d.time()
+	e.Ctime = d.time()
 	e.Inode = d.Uvarint()
 	if flags&Linked != 0 {
 		e.Device = d.Uvarint()
 	}
+
 	if flags&hasHoles != 0 && e.Type != File {
 		d.Fail("holes")
 	}
@@ -149,6 +160,7 @@ func (d *decoder) entry(e *Entry) {
 	}
 }
 
+// content reads the fields that depend on the type.
 func (d *decoder) content(e *Entry, flags uint8) {
 	switch e.Type {
 	case File:
@@ -170,12 +182,14 @@ func (d *decoder) content(e *Entry, flags uint8) {
 		e.Target = d.string()
 	case FIFO:
 	case CharDevice, BlockDevice:
-		e.Major, e.Minor = d.Uint32(), d.Uint32()
+		e.Major = d.Uint32()
+		e.Minor = d.Uint32()
 	default:
 		d.Fail("type")
 	}
 }
 
+// holes reads at least one hole. Holes must ascend, must not touch, and must end inside the file.
 func (d *decoder) holes(e *Entry) {
 	e.Holes = make([]Hole, d.Length(2))
 	end := int64(-1)
@@ -188,23 +202,27 @@ func (d *decoder) holes(e *Entry) {
 			d.Fail("holes")
 			return
 		}
-		e.Holes[i], end = h, h.Off+h.Len
+		e.Holes[i] = h
+		end = h.Off + h.Len
 	}
 	if len(e.Holes) == 0 {
 		d.Fail("holes")
 	}
 }
 
+// xattrs reads at least one extended attribute. The names must ascend.
 func (d *decoder) xattrs(e *Entry) {
 	e.Xattrs = make([]Xattr, d.Length(2))
 	last := ""
 	for i := range e.Xattrs {
-		e.Xattrs[i] = Xattr{Name: d.string(), Value: append([]byte(nil), d.Bytes(d.Length(1))...)}
-		if e.Xattrs[i].Name <= last {
+		name := d.string()
+		value := d.Bytes(d.Length(1))
+		e.Xattrs[i] = Xattr{Name: name, Value: append([]byte(nil), value...)}
+		if name <= last {
 			d.Fail("extended attributes")
 			return
 		}
-		last = e.Xattrs[i].Name
+		last = name
 	}
 	if len(e.Xattrs) == 0 {
 		d.Fail("extended attributes")

@@ -41,6 +41,7 @@ func (e *Entry) ChunkIDs(fetch func(chunk.ID) ([]byte, error)) ([]chunk.ID, erro
 	if e.Flags&Indirect == 0 {
 		return e.Content, nil
 	}
+
 	var ids []chunk.ID
 	for _, id := range e.Content {
 		list, err := fetch(id)
@@ -75,7 +76,8 @@ func lists(ids []chunk.ID, usual int, store func(list []byte) (chunk.ID, error))
 			if err != nil {
 				return nil, err
 			}
-			out, b = append(out, id), b[:0]
+			out = append(out, id)
+			b = b[:0]
 		}
 	}
 	return out, nil

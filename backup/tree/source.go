@@ -2,8 +2,8 @@ package tree
 
 import "io"
 
-// SourceDir is an open directory of a source: the file system, a bucket, or the output of a command. It must be safe for
-// concurrent use.
+// SourceDir is an open directory of a source: the file system, a bucket, or the output of a command. It must be safe
+// for concurrent use.
 type SourceDir interface {
 	// Names lists the directory in byte order.
 	Names() ([]string, error)
