@@ -20,7 +20,8 @@ var ErrUnmounted = errors.New("its disk may not be mounted")
 // ErrInUse means that another program has locked a file. Only Windows has such locks.
 var ErrInUse = errors.New("it is in use by another program, and is saved after you close that program")
 
-// ErrStopped means that the caller has stopped the backup with its option Stop. The last checkpoint contains what was stored.
+// ErrStopped means that the caller has stopped the backup with its option Stop. The last checkpoint contains what
+// was stored.
 var ErrStopped = errors.New("the backup was stopped")
 
 // ErrNeverSaved means that a snapshot contains only the name of a file or directory.

@@ -4,7 +4,7 @@ package report
 type LeftOut struct {
 	Files     int64         `json:"files"`     // number of files left out
 	Bytes     int64         `json:"bytes"`     // size of the files left out
-	Places    int64         `json:"places"`    // number of files and folders left out; a folder counts once, without its content
+	Places    int64         `json:"places"`    // number of files and folders left out, without the content of folders
 	Biggest   []LeftOutPath `json:"biggest"`   // the largest files and folders left out
 	Snapshots []string      `json:"snapshots"` // folders with copies of other files; they are left out, and not counted
 	Saved     int64         `json:"saved"`     // number of files that would be saved
