@@ -5,10 +5,10 @@
 // about 24 MiB. Everything is encrypted before it leaves the machine. Any number of machines may back up and prune at
 // the same time.
 //
-//	packs/xx/NAME   segments of chunks, then a footer that describes them
-//	index/NAME      which chunks are in which packs; can be rebuilt from the packs
-//	snapshots/NAME  one backup: time, machine, source, the id of the root directory
-//	tombstones/NAME   names of packs and snapshots that count as deleted
+//	packs/xx/NAME    segments of chunks, then a footer that describes them
+//	index/NAME       which chunks are in which packs; can be rebuilt from the packs
+//	snapshots/NAME   one backup: time, machine, source, the id of the root directory
+//	tombstones/NAME  names of packs and snapshots that count as deleted
 //
 // This package makes backups (create.go) and restores them. It also imports the snapshots of restic, and those of
 // coffer with another key (import.go). An import cuts and encrypts all data again, so the backend cannot see which data
@@ -43,7 +43,7 @@ type Config struct {
 	Backend  upstream.Backend // required: the folder of the repository
 	Keys     *seal.Keys       // required: the keys of the target
 	CacheDir string           // private folder for the cache; may be lost or full; empty: no cache
-	StateDir string           // private folder for the history, the same for all targets; may be lost or full; empty: none
+	StateDir string           // private folder for the history of all targets; may be lost or full; empty: none
 	Log      *zap.Logger      // nil logs nothing
 	Metrics  metric.Registry  // nil registers nothing
 	Format   store.Format     // zero: [store.DefaultFormat]
@@ -72,13 +72,26 @@ type Repo struct {
 // the caller must check first that the right disk is mounted.
 func Open(c Config) (*Repo, error) {
 	log := cmp.Or(c.Log, zap.NewNop())
-	st, err := store.Open(store.Config{Backend: c.Backend, Keys: c.Keys, CacheDir: c.CacheDir, Format: c.Format, Log: log})
+	storage, err := store.Open(store.Config{
+		Backend:  c.Backend,
+		Keys:     c.Keys,
+		CacheDir: c.CacheDir,
+		Format:   c.Format,
+		Log:      log,
+	})
 	if err != nil {
 		return nil, err
 	}
-	catalog := &snapshot.Catalog{Store: st, Memory: &snapshot.Memory{Dir: c.StateDir, Repo: c.Keys.RepositoryID(), Log: log}}
-	m := newMetrics(c.Metrics)
-	return &Repo{catalog, snapshot.NewBrowser(st), maintenance.New(catalog, m.problems), m}, nil
+
+	memory := &snapshot.Memory{Dir: c.StateDir, Repo: c.Keys.RepositoryID(), Log: log}
+	catalog := &snapshot.Catalog{Store: storage, Memory: memory}
+	metrics := newMetrics(c.Metrics)
+	return &Repo{
+		Catalog:    catalog,
+		Browser:    snapshot.NewBrowser(storage),
+		Maintainer: maintenance.New(catalog, metrics.problems),
+		metrics:    metrics,
+	}, nil
 }
 
 // Side returns a snapshot of this repository for the comparisons of package loss.
@@ -93,10 +106,14 @@ func (r *Repo) Restore(ctx context.Context, s *snapshot.Snapshot, o restore.Opti
 	}
 	ctx = upstream.LongTask(ctx)
 	o.To = filepath.ToSlash(o.To)
-	if err := r.NoteTombstones(ctx); err != nil { // so that Restore avoids packs that a prune will delete
+
+	// With the tombstones, the restore avoids packs that a prune will delete.
+	if err := r.NoteTombstones(ctx); err != nil {
 		r.Log.Warn("some packs may be about to be removed", zap.Error(err))
 	}
-	rep, err := restore.Run(ctx, r.Store, restore.Snapshot{Root: &s.Root, Users: s.Users, Groups: s.Groups, TopDir: s.TopDir(), Single: s.Single}, o)
+
+	source := restore.Snapshot{Root: &s.Root, Users: s.Users, Groups: s.Groups, TopDir: s.TopDir(), Single: s.Single}
+	rep, err := restore.Run(ctx, r.Store, source, o)
 	r.metrics.restored.Add(float64(rep.Bytes))
 	return rep, err
 }

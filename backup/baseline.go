@@ -99,7 +99,8 @@ func (x *run) compare(ctx context.Context, res *scan.Result) error {
 // addUntouched adds what is known about the other paths to the result of a partial scan. more is the change of the
 // totals.
 func (x *run) addUntouched(res *scan.Result, more report.Statistics) {
-	r, before := &res.Report, x.parent.Stats
+	r := &res.Report
+	before := x.parent.Stats
 	r.Files = max(before.Files+more.Files, 0)
 	r.Dirs = max(before.Dirs+more.Dirs, 0)
 	r.Others = max(before.Others+more.Others, 0)

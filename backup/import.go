@@ -21,12 +21,12 @@ import (
 type ImportReport struct {
 	Snapshots []*snapshot.Snapshot `json:"snapshots"` // snapshots that were copied
 	Present   int                  `json:"present"`   // snapshots that an earlier run had copied
-	Partial   []string             `json:"partial"`   // IDs of earlier copies that lack files, because that run could not read them
+	Partial   []string             `json:"partial"`   // IDs of earlier copies that lack files, which were unreadable
 	Files     int64                `json:"files"`     // files in the copied snapshots
 	Bytes     int64                `json:"bytes"`     // size of these files
 	Read      int64                `json:"read"`      // bytes of content that were read from the other repository
 	Uploaded  int64                `json:"uploaded"`  // bytes sent
-	Failed    []report.FileError   `json:"failed"`    // files that could not be read; their snapshots mark them as missing
+	Failed    []report.FileError   `json:"failed"`    // unreadable files; their snapshots mark them as missing
 }
 
 // foreign is another repository, from which snapshots are imported. Its methods return an error
@@ -85,19 +85,32 @@ func contentOf(e *tree.Entry) content {
 	return content{ids: e.Content, flags: e.Flags & (tree.Indirect | tree.Noise)}
 }
 
-// importSnapshots imports the snapshots that are not here yet. They must be sorted, oldest first. If it is interrupted, finished
-// snapshots stay, and the next run imports the others.
-func importSnapshots(ctx context.Context, from foreign, there []*foreignSnapshot, to *snapshot.Catalog, progress func(report.Progress)) (ImportReport, error) {
-	b := &importer{to: to, from: from, progress: progress, started: time.Now(), dirs: make(map[string]knownDir), files: make(map[string]content)}
+// importSnapshots imports the snapshots that are not here yet. They must be sorted, oldest first. If it is interrupted,
+// finished snapshots stay, and the next run imports the others.
+func importSnapshots(
+	ctx context.Context, from foreign, there []*foreignSnapshot, to *snapshot.Catalog, progress func(report.Progress),
+) (ImportReport, error) {
+	b := &importer{
+		to:       to,
+		from:     from,
+		progress: progress,
+		started:  time.Now(),
+		dirs:     make(map[string]knownDir),
+		files:    make(map[string]content),
+	}
+
 	err := b.all(upstream.LongTask(ctx), there)
 	b.result.Failed = b.log.Report(report.Statistics{}).Failed
 	return b.result, err
 }
 
+// all imports each snapshot whose Origin no snapshot here has.
 func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error) {
-	if b.publisher, err = b.to.Begin(ctx); err != nil {
+	b.publisher, err = b.to.Begin(ctx)
+	if err != nil {
 		return err
 	}
+
 	known := make(map[string]*snapshot.Snapshot)
 	for _, s := range b.publisher.All {
 		known[s.Origin] = s
@@ -105,6 +118,7 @@ func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error
 	if err := b.seed(ctx, there, known); err != nil {
 		return err
 	}
+
 	for _, f := range there {
 		if s := known[f.Origin]; s != nil {
 			b.result.Present++
@@ -113,6 +127,7 @@ func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error
 			}
 			continue
 		}
+
 		s, err := b.snapshot(ctx, f)
 		if err != nil {
 			return fmt.Errorf("snapshot of %s: %w", f.Time.Local().Format(time.DateTime), err)
@@ -126,56 +141,67 @@ func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error
 // seed compares the snapshots of earlier imports with their originals, and remembers the files that are equal. The
 // import does not read these files again.
 func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known map[string]*snapshot.Snapshot) error {
-	newest := make(map[string]*foreignSnapshot) // by host and path: the last imported snapshot before the first new one
+	// For each host and path, newest has the last imported snapshot before the next new one.
+	newest := make(map[string]*foreignSnapshot)
 	for _, f := range there {
 		group := fmt.Sprintf("%q %q", f.Host, f.Path)
 		if known[f.Origin] != nil {
 			newest[group] = f
-		} else if old := newest[group]; old != nil {
-			if err := b.reconcile(ctx, &old.top, &known[old.Origin].Root); err != nil {
-				return err
-			}
-			delete(newest, group)
+			continue
 		}
+
+		old := newest[group]
+		if old == nil {
+			continue
+		}
+		if err := b.reconcile(ctx, &old.top, &known[old.Origin].Root); err != nil {
+			return err
+		}
+		delete(newest, group)
 	}
 	return nil
 }
 
-// reconcile compares a directory of the other repository with its copy here, and remembers the equal files and directories.
-// Files and directories that cannot be read are imported again.
+// reconcile compares a directory of the other repository with its copy here, and remembers the equal files and
+// directories. Files and directories that cannot be read are imported again.
 func (b *importer) reconcile(ctx context.Context, there *foreignEntry, here *tree.Entry) error {
-	if _, ok := b.dirs[there.key]; ok || here.Flags&tree.Missing != 0 {
+	_, known := b.dirs[there.key]
+	if known || here.Flags&tree.Missing != 0 {
 		return ctx.Err()
 	}
-	entries, err := b.from.dir(ctx, there)
+	originals, err := b.from.dir(ctx, there)
 	if err != nil {
 		return ctx.Err()
 	}
-	mine, err := b.to.Store.Dir(ctx, here.Subtree)
+	copies, err := b.to.Store.Dir(ctx, here.Subtree)
 	if err != nil {
 		return ctx.Err()
 	}
-	whole := len(entries) == len(mine)
+
+	whole := len(originals) == len(copies)
 	sum := knownDir{id: here.Subtree, size: here.Size, count: here.Count}
-	for i := range entries {
-		e := &entries[i]
-		j, ok := slices.BinarySearchFunc(mine, e.Name, func(m tree.Entry, name string) int { return strings.Compare(m.Name, name) })
-		if !ok || mine[j].Type != e.Type || mine[j].Flags&tree.Missing != 0 {
+	for i := range originals {
+		original := &originals[i]
+		copied := findEntry(copies, original.Name)
+		if copied == nil || copied.Type != original.Type || copied.Flags&tree.Missing != 0 {
 			whole = false
 			continue
 		}
-		switch m := &mine[j]; e.Type {
+
+		switch original.Type {
 		case tree.Dir:
-			if err := b.reconcile(ctx, e, m); err != nil {
+			if err := b.reconcile(ctx, original, copied); err != nil {
 				return err
 			}
-			sub, ok := b.dirs[e.key]
-			whole = whole && ok
-			sum.files, sum.dirs, sum.others = sum.files+sub.files, sum.dirs+sub.dirs+1, sum.others+sub.others
+			below, equal := b.dirs[original.key]
+			whole = whole && equal
+			sum.files += below.files
+			sum.dirs += below.dirs + 1
+			sum.others += below.others
 		case tree.File:
 			sum.files++
-			if ids, err := b.to.Store.FileIDs(ctx, m); err == nil && b.to.Store.HasAll(ids) && b.to.Store.HasAll(m.Content) && m.Size == e.Size {
-				b.files[e.key] = contentOf(m)
+			if b.hasContent(ctx, copied) && copied.Size == original.Size {
+				b.files[original.key] = contentOf(copied)
 			} else {
 				whole = false
 			}
@@ -183,16 +209,36 @@ func (b *importer) reconcile(ctx context.Context, there *foreignEntry, here *tre
 			sum.others++
 		}
 	}
-	if whole && b.to.Store.HasAll([]chunk.ID{here.Subtree}) {
+
+	if whole && b.to.Store.Has(here.Subtree, nil) {
 		b.dirs[there.key] = sum
 	}
 	return ctx.Err()
 }
 
+// findEntry returns the entry with a name, or nil. entries are sorted by name.
+func findEntry(entries []tree.Entry, name string) *tree.Entry {
+	i, found := slices.BinarySearchFunc(entries, name, func(e tree.Entry, name string) int {
+		return strings.Compare(e.Name, name)
+	})
+	if !found {
+		return nil
+	}
+	return &entries[i]
+}
+
+// hasContent reports whether valid packs here contain the chunks of a file, and its lists of ids.
+func (b *importer) hasContent(ctx context.Context, file *tree.Entry) bool {
+	ids, err := b.to.Store.FileIDs(ctx, file)
+	return err == nil && b.to.Store.HasAll(ids) && b.to.Store.HasAll(file.Content)
+}
+
+// snapshot imports the files of f, and publishes the copy.
 func (b *importer) snapshot(ctx context.Context, f *foreignSnapshot) (*snapshot.Snapshot, error) {
 	b.stats = report.Statistics{}
-	failures := b.log.Failures()
 	b.intake = scan.NewIntake(ctx, b.to.Store)
+	failures := b.log.Failures()
+
 	top := f.top.Entry
 	if err := top.FitXattrs(); err != nil {
 		b.log.Failed("/", err)
@@ -201,12 +247,18 @@ func (b *importer) snapshot(ctx context.Context, f *foreignSnapshot) (*snapshot.
 	if err := b.intake.Finish(); err != nil {
 		return nil, err
 	}
+	b.stats.Added = b.intake.Added()
+	b.stats.Uploaded = b.intake.Uploaded()
+	b.stats.Packs = b.intake.Packs()
+
 	s := f.Snapshot
-	b.stats.Added, b.stats.Uploaded, b.stats.Packs = b.intake.Added(), b.intake.Uploaded(), b.intake.Packs()
-	s.Root, s.Stats, s.Partial = top, b.stats, s.Partial || b.log.Failures() > failures
+	s.Root = top
+	s.Stats = b.stats
+	s.Partial = s.Partial || b.log.Failures() > failures
 	if err := b.publisher.Publish(ctx, &s); err != nil {
 		return nil, err
 	}
+
 	b.result.Files += b.stats.Files
 	b.result.Bytes += b.stats.Bytes
 	b.result.Read += b.stats.Read
@@ -217,52 +269,97 @@ func (b *importer) snapshot(ctx context.Context, f *foreignSnapshot) (*snapshot.
 // dir imports a directory with everything below it, and sets Subtree, Size and Count of e.
 func (b *importer) dir(ctx context.Context, path string, there *foreignEntry, e *tree.Entry) error {
 	b.stats.Dirs++
-	if known, ok := b.dirs[there.key]; ok && e.Flags&tree.Missing == 0 {
-		e.Subtree, e.Size, e.Count = known.id, known.size, known.count
-		b.stats.Bytes += known.size
-		b.stats.Files += known.files
-		b.stats.Unchanged += known.files
-		b.stats.Dirs += known.dirs
-		b.stats.Others += known.others
+	known, isKnown := b.dirs[there.key]
+	if isKnown && e.Flags&tree.Missing == 0 {
+		b.reuseDir(known, e)
 		return ctx.Err()
 	}
+
 	before := b.stats
-	if b.progress != nil {
-		b.progress(report.Progress{Phase: "import", Started: b.started, Files: b.result.Files + b.stats.Files, Bytes: b.result.Bytes + b.stats.Bytes, Current: path})
-	}
-	var entries []foreignEntry
-	var err error
-	if e.Flags&tree.Missing == 0 {
-		entries, err = b.from.dir(ctx, there)
-	}
+	b.reportProgress(path)
+	originals, err := b.readDir(ctx, path, there, e)
 	if err != nil {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		b.log.Failed(path+"/", err)
-		e.Flags |= tree.Missing
-		entries = nil
+		return err
 	}
+
 	failures := b.log.Failures()
-	out := make([]tree.Entry, len(entries))
-	for i := range entries {
-		out[i] = entries[i].Entry
-		if err := out[i].FitXattrs(); err != nil {
-			b.log.Failed(path+"/"+out[i].Name, err)
+	copies := make([]tree.Entry, len(originals))
+	for i := range originals {
+		copies[i] = originals[i].Entry
+		childPath := path + "/" + copies[i].Name
+		if err := copies[i].FitXattrs(); err != nil {
+			b.log.Failed(childPath, err)
 		}
-		if err := b.entry(ctx, path+"/"+out[i].Name, &entries[i], &out[i]); err != nil {
+		if err := b.entry(ctx, childPath, &originals[i], &copies[i]); err != nil {
 			return err
 		}
 	}
-	if err := b.intake.Dir(e, out); err != nil {
+	if err := b.intake.Dir(e, copies); err != nil {
 		return err
 	}
+
 	if b.log.Failures() == failures && e.Flags&tree.Missing == 0 {
-		b.dirs[there.key] = knownDir{e.Subtree, e.Size, e.Count, b.stats.Files - before.Files, b.stats.Dirs - before.Dirs, b.stats.Others - before.Others}
+		b.dirs[there.key] = knownDir{
+			id:     e.Subtree,
+			size:   e.Size,
+			count:  e.Count,
+			files:  b.stats.Files - before.Files,
+			dirs:   b.stats.Dirs - before.Dirs,
+			others: b.stats.Others - before.Others,
+		}
 	}
 	return nil
 }
 
+// reuseDir lets e refer to a directory that is already stored, and counts its content.
+func (b *importer) reuseDir(known knownDir, e *tree.Entry) {
+	e.Subtree = known.id
+	e.Size = known.size
+	e.Count = known.count
+
+	b.stats.Bytes += known.size
+	b.stats.Files += known.files
+	b.stats.Unchanged += known.files
+	b.stats.Dirs += known.dirs
+	b.stats.Others += known.others
+}
+
+func (b *importer) reportProgress(path string) {
+	if b.progress == nil {
+		return
+	}
+	b.progress(report.Progress{
+		Phase:   "import",
+		Started: b.started,
+		Files:   b.result.Files + b.stats.Files,
+		Bytes:   b.result.Bytes + b.stats.Bytes,
+		Current: path,
+	})
+}
+
+// readDir returns the entries of a directory of the other repository. If the directory is unreadable, readDir records
+// the failure and marks e as missing. It returns an error only if ctx is done.
+func (b *importer) readDir(
+	ctx context.Context, path string, there *foreignEntry, e *tree.Entry,
+) ([]foreignEntry, error) {
+	if e.Flags&tree.Missing != 0 {
+		return nil, nil
+	}
+
+	entries, err := b.from.dir(ctx, there)
+	if err == nil {
+		return entries, nil
+	}
+	if ctx.Err() != nil {
+		return nil, context.Cause(ctx)
+	}
+
+	b.log.Failed(path+"/", err)
+	e.Flags |= tree.Missing
+	return nil, nil
+}
+
+// entry imports the content of an entry of any type, and completes e.
 func (b *importer) entry(ctx context.Context, path string, there *foreignEntry, e *tree.Entry) error {
 	switch e.Type {
 	case tree.Dir:
@@ -276,6 +373,7 @@ func (b *importer) entry(ctx context.Context, path string, there *foreignEntry, 
 	return ctx.Err()
 }
 
+// file imports the content of a file, and completes e. It marks an unreadable file as missing.
 func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e *tree.Entry) error {
 	if e.Flags&tree.Missing != 0 {
 		return nil
@@ -286,6 +384,7 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 		b.stats.Unchanged++
 		return ctx.Err()
 	}
+
 	src := &trackingReader{r: b.from.open(ctx, there)}
 	b.stats.New++
 	err := b.intake.File(e, src)
@@ -297,12 +396,16 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case src.err == nil && !errors.Is(err, io.ErrUnexpectedEOF):
-		return err // the data could not be stored
+		// The data was read, but could not be stored.
+		return err
 	}
+
 	b.log.Failed(path, err)
 	b.stats.Bytes -= e.Size
 	e.Flags |= tree.Missing
-	e.Content, e.Holes, e.Size = nil, nil, 0
+	e.Content = nil
+	e.Holes = nil
+	e.Size = 0
 	return nil
 }
 

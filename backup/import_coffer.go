@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 
+	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
@@ -17,46 +18,61 @@ import (
 
 // Import copies the snapshots of a repository, except those that were copied before. With forgotten, it also copies
 // forgotten snapshots whose data is still there, for example after a theft. progress may be nil.
-func Import(ctx context.Context, from, to *snapshot.Catalog, forgotten bool, progress func(report.Progress)) (ImportReport, error) {
-	copies, problem := from.Copies(ctx, forgotten) // after a problem, the readable snapshots are still copied
+func Import(
+	ctx context.Context, from, to *snapshot.Catalog, forgotten bool, progress func(report.Progress),
+) (ImportReport, error) {
+	// After an error in the listing, the readable snapshots are still copied.
+	copies, listErr := from.Copies(ctx, forgotten)
 	if err := from.Store.Refresh(ctx); err != nil {
 		return ImportReport{}, fmt.Errorf("copying: %w", err)
 	}
-	f := fromRepo{from.Store}
+
+	source := fromRepo{chunkStore: from.Store}
 	var all []*foreignSnapshot
 	for _, s := range copies {
-		all = append(all, &foreignSnapshot{s, f.entry(&s.Root)})
+		all = append(all, &foreignSnapshot{Snapshot: s, top: source.entry(&s.Root)})
 	}
-	rep, err := importSnapshots(ctx, f, all, to, progress)
-	if err = cmp.Or(err, problem); err != nil {
+
+	rep, importErr := importSnapshots(ctx, source, all, to, progress)
+	if err := cmp.Or(importErr, listErr); err != nil {
 		return rep, fmt.Errorf("copying: %w", err)
 	}
 	return rep, nil
 }
 
+// fromRepo implements foreign for a repository of coffer.
 type fromRepo struct{ chunkStore *store.Store }
 
 // entry converts an entry of the other repository.
 func (f fromRepo) entry(e *tree.Entry) foreignEntry {
 	out := foreignEntry{Entry: *e, from: e}
-	out.Content, out.Subtree = nil, [32]byte{}
+	out.Content = nil
+	out.Subtree = chunk.ID{}
 	out.Flags &^= tree.Indirect
+
 	switch e.Type {
 	case tree.Dir:
 		out.key = e.Subtree.String()
 	case tree.File:
-		h := sha256.New()
-		for i := range e.Content {
-			h.Write(e.Content[i][:])
-		}
-		var b []byte
-		for _, x := range e.Holes { // the chunks depend on the holes, so compare these as well
-			b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.Off)), uint64(x.Len))
-		}
-		h.Write(b)
-		out.key = hex.EncodeToString(h.Sum(nil))
+		out.key = contentKey(e)
 	}
 	return out
+}
+
+// contentKey returns a hash of the chunks of a file. It includes the holes, because the chunks depend on them.
+func contentKey(e *tree.Entry) string {
+	hash := sha256.New()
+	for i := range e.Content {
+		hash.Write(e.Content[i][:])
+	}
+
+	var holes []byte
+	for _, hole := range e.Holes {
+		holes = binary.AppendUvarint(holes, uint64(hole.Off))
+		holes = binary.AppendUvarint(holes, uint64(hole.Len))
+	}
+	hash.Write(holes)
+	return hex.EncodeToString(hash.Sum(nil))
 }
 
 func (f fromRepo) dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, error) {

@@ -40,23 +40,33 @@ func (r resticBackend) List(ctx context.Context, folder string, fn func(string) 
 	return r.backend.List(ctx, folder, "", func(i upstream.Info) error { return fn(i.Name) })
 }
 
-// ImportRestic copies the snapshots of a restic repository, with their times, hosts and tags. Each path of a snapshot becomes
-// a snapshot of its own. source returns the name of the source for a path. Restic skips snapshots that were imported
-// before, even if their tags have changed since. progress may be nil.
-func ImportRestic(ctx context.Context, from *restic.Repo, to *snapshot.Catalog, source func(path string) string, progress func(report.Progress)) (rep ImportReport, err error) {
-	f := &fromRestic{from}
+// ImportRestic copies the snapshots of a restic repository, with their times, hosts and tags. Each path of a snapshot
+// becomes a snapshot of its own. source returns the name of the source for a path. ImportRestic skips snapshots that
+// were imported before, even if their tags have changed since. progress may be nil.
+func ImportRestic(
+	ctx context.Context,
+	from *restic.Repo,
+	to *snapshot.Catalog,
+	source func(path string) string,
+	progress func(report.Progress),
+) (ImportReport, error) {
+	f := &fromRestic{repo: from}
 	all, err := f.snapshots(ctx, source)
-	if err == nil {
-		rep, err = importSnapshots(ctx, f, all, to, progress)
+	if err != nil {
+		return ImportReport{}, fmt.Errorf("importing from restic: %w", err)
 	}
+
+	rep, err := importSnapshots(ctx, f, all, to, progress)
 	if err != nil {
 		return rep, fmt.Errorf("importing from restic: %w", err)
 	}
 	return rep, nil
 }
 
+// fromRestic implements foreign for a repository of restic.
 type fromRestic struct{ repo *restic.Repo }
 
+// snapshots converts all snapshots of restic, oldest first.
 func (f *fromRestic) snapshots(ctx context.Context, source func(string) string) (out []*foreignSnapshot, err error) {
 	all, err := f.repo.Snapshots(ctx)
 	if err != nil {
@@ -73,29 +83,56 @@ func (f *fromRestic) snapshots(ctx context.Context, source func(string) string) 
 }
 
 // split returns a snapshot for each path of x. Together, they contain all files of x.
-func (f *fromRestic) split(ctx context.Context, x *restic.Snapshot, source func(string) string) (out []*foreignSnapshot, err error) {
-	root := foreignEntry{Entry: tree.Entry{Name: "root", Type: tree.Dir, Mode: 0o755, Mtime: timeOf(x.Time)}, key: x.Tree.String(), from: resticDir{id: x.Tree}}
+func (f *fromRestic) split(
+	ctx context.Context, x *restic.Snapshot, source func(string) string,
+) (out []*foreignSnapshot, err error) {
+	root := foreignEntry{
+		Entry: tree.Entry{Name: "root", Type: tree.Dir, Mode: 0o755, Mtime: timeOf(x.Time)},
+		key:   x.Tree.String(),
+		from:  resticDir{id: x.Tree},
+	}
+
+	// relative is the number of the path whose route lacks the most parts.
+	var relative, mostLacking int
 	var routes [][]string
-	relative, most := 0, 0 // the path whose route lacks the most parts
 	for i, path := range x.Paths {
-		s := &foreignSnapshot{top: root, Snapshot: snapshot.Snapshot{Time: x.Time, End: x.Time.UTC(), Host: x.Host, User: x.User, Path: path, Source: source(path),
-			Tags: slices.Compact(slices.Sorted(slices.Values(x.Tags))), Program: cmp.Or(x.Program, "restic"),
-			Origin: fmt.Sprintf("restic:%s:%q", cmp.Or(x.Original, &x.ID), path)}}
+		s := &foreignSnapshot{Snapshot: convertSnapshot(x, path, source(path)), top: root}
 		route, err := f.descend(ctx, s)
 		if err != nil {
 			return nil, err
 		}
-		if n := len(tree.Split(path)) - len(route); n > most {
-			relative, most = i, n
+		out = append(out, s)
+		routes = append(routes, route)
+
+		lacking := len(tree.Split(path)) - len(route)
+		if lacking > mostLacking {
+			relative = i
+			mostLacking = lacking
 		}
-		out, routes = append(out, s), append(routes, route)
 	}
+
 	// If files remain, restic has saved a path as ".", and its route only leads to an entry with the same name.
 	covered, err := f.covers(ctx, &root, routes)
 	if !covered && len(out) > 0 {
-		out[relative].top, out[relative].Single = root, false
+		out[relative].top = root
+		out[relative].Single = false
 	}
 	return out, err
+}
+
+// convertSnapshot returns a snapshot without content for one path of x.
+func convertSnapshot(x *restic.Snapshot, path, source string) snapshot.Snapshot {
+	return snapshot.Snapshot{
+		Time:    x.Time,
+		End:     x.Time.UTC(),
+		Host:    x.Host,
+		User:    x.User,
+		Path:    path,
+		Source:  source,
+		Tags:    slices.Compact(slices.Sorted(slices.Values(x.Tags))),
+		Program: cmp.Or(x.Program, "restic"),
+		Origin:  fmt.Sprintf("restic:%s:%q", cmp.Or(x.Original, &x.ID), path),
+	}
 }
 
 // descend moves s.top from the root to the directory at s.Path, or to the directory of a single file. It returns the
@@ -103,30 +140,50 @@ func (f *fromRestic) split(ctx context.Context, x *restic.Snapshot, source func(
 func (f *fromRestic) descend(ctx context.Context, s *foreignSnapshot) (route []string, err error) {
 	// If the path was relative, restic stores the directory below the root with only the last parts of its path.
 	for route = tree.Split(s.Path); len(route) > 0; route = route[1:] {
-		at, above, names := s.top, s.top, route
-		for len(names) > 0 && at.Type == tree.Dir {
-			entries, err := f.dir(ctx, &at)
-			if err != nil {
-				return nil, err
-			}
-			i := slices.IndexFunc(entries, func(e foreignEntry) bool { return e.Name == names[0] })
-			if i < 0 {
-				break
-			}
-			at, above, names = entries[i], at, names[1:]
+		entry, parent, err := f.follow(ctx, s.top, route)
+		if err != nil {
+			return nil, err
 		}
-		if len(names) > 0 {
+		if entry == nil {
 			continue
 		}
-		if s.Single = at.Type != tree.Dir; s.Single {
-			above.key, above.from = above.key+at.Name, resticDir{above.from.(resticDir).id, at.Name}
-			at = above
+
+		s.Single = entry.Type != tree.Dir
+		if s.Single {
+			s.top = *parent
+			s.top.key += entry.Name
+			s.top.from = resticDir{id: parent.from.(resticDir).id, only: entry.Name}
+		} else {
+			s.top = *entry
 		}
-		at.Name = "root"
-		s.top = at
+		s.top.Name = "root"
 		break
 	}
 	return route, nil
+}
+
+// follow returns the entry to which a route leads from top, and its directory. Both are nil if there is no such entry.
+func (f *fromRestic) follow(
+	ctx context.Context, top foreignEntry, route []string,
+) (entry, parent *foreignEntry, err error) {
+	entry = &top
+	for _, name := range route {
+		if entry.Type != tree.Dir {
+			return nil, nil, nil
+		}
+		entries, err := f.dir(ctx, entry)
+		if err != nil {
+			return nil, nil, err
+		}
+
+		i := slices.IndexFunc(entries, func(e foreignEntry) bool { return e.Name == name })
+		if i < 0 {
+			return nil, nil, nil
+		}
+		parent = entry
+		entry = &entries[i]
+	}
+	return entry, parent, nil
 }
 
 // covers reports whether everything in dir is at or below the end of a route.
@@ -138,7 +195,11 @@ func (f *fromRestic) covers(ctx context.Context, dir *foreignEntry, routes [][]s
 		}
 		next[r[0]] = append(next[r[0]], r[1:])
 	}
+
 	entries, err := f.dir(ctx, dir)
+	if err != nil {
+		return false, err
+	}
 	for _, e := range entries {
 		if next[e.Name] == nil {
 			return false, nil
@@ -147,7 +208,7 @@ func (f *fromRestic) covers(ctx context.Context, dir *foreignEntry, routes [][]s
 			return false, err
 		}
 	}
-	return err == nil, err
+	return true, nil
 }
 
 // resticDir is a directory of restic, or only one of its entries.
@@ -162,17 +223,28 @@ func (f *fromRestic) dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, 
 	if err != nil {
 		return nil, err
 	}
+
 	var out []foreignEntry
 	for i := range nodes {
-		if e, ok := f.entry(&nodes[i]); ok && (d.only == "" || d.only == e.Name) {
-			out = append(out, e)
+		child, ok := f.entry(&nodes[i])
+		wanted := d.only == "" || d.only == child.Name
+		if ok && wanted {
+			out = append(out, child)
 		}
 	}
+
 	slices.SortFunc(out, func(a, b foreignEntry) int { return strings.Compare(a.Name, b.Name) })
 	return slices.CompactFunc(out, func(a, b foreignEntry) bool { return a.Name == b.Name }), nil
 }
 
-var resticTypes = map[string]tree.Type{"file": tree.File, "dir": tree.Dir, "symlink": tree.Symlink, "fifo": tree.FIFO, "dev": tree.BlockDevice, "chardev": tree.CharDevice}
+var resticTypes = map[string]tree.Type{
+	"file":    tree.File,
+	"dir":     tree.Dir,
+	"symlink": tree.Symlink,
+	"fifo":    tree.FIFO,
+	"dev":     tree.BlockDevice,
+	"chardev": tree.CharDevice,
+}
 
 // entry converts a node. It returns false for sockets and unknown types.
 func (f *fromRestic) entry(n *restic.Node) (foreignEntry, bool) {
@@ -180,14 +252,25 @@ func (f *fromRestic) entry(n *restic.Node) (foreignEntry, bool) {
 	if !ok || len(n.Name) > tree.MaxName {
 		return foreignEntry{}, false
 	}
-	e := foreignEntry{Entry: tree.Entry{Name: n.Name, Type: kind, Mode: modeOf(fs.FileMode(n.Mode)), UID: n.UID, GID: n.GID,
-		Mtime: timeOf(n.ModTime), Ctime: timeOf(n.CTime), Inode: n.Inode}}
+
+	e := foreignEntry{Entry: tree.Entry{
+		Name:  n.Name,
+		Type:  kind,
+		Mode:  modeOf(fs.FileMode(n.Mode)),
+		UID:   n.UID,
+		GID:   n.GID,
+		Mtime: timeOf(n.ModTime),
+		Ctime: timeOf(n.CTime),
+		Inode: n.Inode,
+	}}
 	if n.Links > 1 && kind != tree.Dir {
-		e.Flags, e.Device = tree.Linked, n.Device
+		e.Flags = tree.Linked
+		e.Device = n.Device
 	}
 	for _, x := range n.Xattrs {
 		e.Xattrs = append(e.Xattrs, tree.Xattr{Name: x.Name, Value: x.Value})
 	}
+
 	switch kind {
 	case tree.File:
 		h := sha256.New()
@@ -196,13 +279,15 @@ func (f *fromRestic) entry(n *restic.Node) (foreignEntry, bool) {
 			size, _ := f.repo.Size(id)
 			e.Size += size
 		}
-		e.key, e.from = hex.EncodeToString(h.Sum(nil)), n.Content
+		e.key = hex.EncodeToString(h.Sum(nil))
+		e.from = n.Content
 	case tree.Dir:
 		if n.Subtree == nil {
 			e.Flags |= tree.Missing
 			break
 		}
-		e.key, e.from = n.Subtree.String(), resticDir{id: *n.Subtree}
+		e.key = n.Subtree.String()
+		e.from = resticDir{id: *n.Subtree}
 	case tree.Symlink:
 		e.Target = n.Target
 	case tree.CharDevice, tree.BlockDevice:
@@ -214,7 +299,8 @@ func (f *fromRestic) entry(n *restic.Node) (foreignEntry, bool) {
 // modeOf converts a mode of Go to one of Unix.
 func modeOf(m fs.FileMode) uint32 {
 	out := uint32(m.Perm())
-	for bit, flag := range map[uint32]fs.FileMode{0o4000: fs.ModeSetuid, 0o2000: fs.ModeSetgid, 0o1000: fs.ModeSticky} {
+	special := map[uint32]fs.FileMode{0o4000: fs.ModeSetuid, 0o2000: fs.ModeSetgid, 0o1000: fs.ModeSticky}
+	for bit, flag := range special {
 		if m&flag != 0 {
 			out |= bit
 		}

@@ -24,63 +24,113 @@ type ShrunkError struct {
 }
 
 func (e *ShrunkError) Error() string {
-	return fmt.Sprintf("%s shrank from %s to %s, so its version of %s stays", e.Last.Source, human.Size(e.Last.Stats.Bytes),
-		human.Size(e.Size), human.When(e.Last.Time, time.Now()))
+	before := human.Size(e.Last.Stats.Bytes)
+	now := human.Size(e.Size)
+	when := human.When(e.Last.Time, time.Now())
+	return fmt.Sprintf("%s shrank from %s to %s, so its version of %s stays", e.Last.Source, before, now, when)
 }
 
 // BackupStream saves the content of body as a snapshot with one file. The name of the file is the last
 // part of o.Source. It only uses Source, Host, Tags, Time, Settings, Sources, Doubted and AllowUnmounted of o. If
 // body returns an error, there is no snapshot, because the content may be incomplete.
-func (r *Repo) BackupStream(ctx context.Context, o BackupOptions, body io.Reader) (*snapshot.Snapshot, report.Report, error) {
+func (r *Repo) BackupStream(
+	ctx context.Context, o BackupOptions, body io.Reader,
+) (*snapshot.Snapshot, report.Report, error) {
 	name := path.Base(o.Source)
-	if name == "" || name == "." || name == ".." || strings.ContainsAny(name, "/\x00") || len(name) > 255 {
+	reserved := name == "" || name == "." || name == ".."
+	if reserved || strings.ContainsAny(name, "/\x00") || len(name) > 255 {
 		return nil, report.Report{}, fmt.Errorf("backing up a stream: %q cannot be the name of a file", name)
 	}
+
+	// The final path is set afterwards, because on Windows setDefaults would add a drive.
 	o.Path = name
 	if err := o.setDefaults(); err != nil {
 		return nil, report.Report{}, fmt.Errorf("backing up a stream: %w", err)
 	}
-	o.Path = "/" + name // on Windows, fill would add a drive
+	o.Path = "/" + name
+
 	began := time.Now()
 	s, rep, err := r.stream(ctx, &o, body)
-	if rep.Took = time.Since(began); err != nil {
+	rep.Took = time.Since(began)
+	if err != nil {
 		return nil, rep, fmt.Errorf("backing up %s: %w", o.Source, err)
 	}
 	return s, rep, nil
 }
 
-func (r *Repo) stream(ctx context.Context, o *BackupOptions, body io.Reader) (*snapshot.Snapshot, report.Report, error) {
+// stream implements BackupStream. The options are complete.
+func (r *Repo) stream(
+	ctx context.Context, o *BackupOptions, body io.Reader,
+) (*snapshot.Snapshot, report.Report, error) {
 	r.Store.SuspectLoss(o.Doubted)
-	run, err := r.Begin(ctx)
+	publisher, err := r.Begin(ctx)
 	if err != nil {
 		return nil, report.Report{}, err
 	}
-	o.Time = run.Start(o.Time)
-	owner := tree.Entry{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Mtime: tree.Time{Sec: o.Time.Unix(), Nsec: uint32(o.Time.Nanosecond())}}
-	file, top := owner, owner
-	file.Name, file.Type, file.Mode, file.Size = path.Base(o.Source), tree.File, 0o600, -1
-	top.Name, top.Type, top.Mode = "root", tree.Dir, 0o755
-	in := scan.NewIntake(ctx, r.Store)
-	if err = in.File(&file, body); err == nil {
-		err = in.Dir(&top, []tree.Entry{file})
-	}
-	in.Fail(err)
-	if err := in.Finish(); err != nil {
+	o.Time = publisher.Start(o.Time)
+
+	top, stats, err := r.storeStream(ctx, o, body)
+	if err != nil {
 		return nil, report.Report{}, err
 	}
-	rep := report.Report{Statistics: report.Statistics{Files: 1, Dirs: 1, Bytes: file.Size, New: 1, Read: file.Size, Added: in.Added(), Uploaded: in.Uploaded(), Packs: in.Packs()}}
-	rep.LostPacks = run.LostPacks
+	rep := report.Report{Statistics: stats, LostPacks: publisher.LostPacks}
+
 	s := o.snapshot()
-	s.Stats, s.Root, s.Single = rep.Statistics, top, true
+	s.Stats = stats
+	s.Root = top
+	s.Single = true
+
 	var last *snapshot.Snapshot
-	for _, old := range r.Own(slices.SortedFunc(slices.Values(run.All), snapshot.OldestFirst)) {
+	for _, old := range r.Own(slices.SortedFunc(slices.Values(publisher.All), snapshot.OldestFirst)) {
 		if old.Source == s.Source {
-			s.Parent, last = old.ID, old
+			last = old
+			s.Parent = old.ID
 		}
 	}
-	if last != nil && !o.AllowUnmounted && file.Size < last.Stats.Bytes/10 {
-		return nil, rep, &ShrunkError{last, file.Size}
+	if last != nil && !o.AllowUnmounted && stats.Bytes < last.Stats.Bytes/10 {
+		return nil, rep, &ShrunkError{Last: last, Size: stats.Bytes}
 	}
+
 	r.metrics.count(&rep)
-	return s, rep, run.Save(ctx, s)
+	return s, rep, publisher.Save(ctx, s)
+}
+
+// storeStream stores body as the only file of a directory, and returns the directory.
+func (r *Repo) storeStream(
+	ctx context.Context, o *BackupOptions, body io.Reader,
+) (top tree.Entry, stats report.Statistics, err error) {
+	common := tree.Entry{UID: uint32(os.Geteuid()), GID: uint32(os.Getegid()), Mtime: timeOf(o.Time)}
+
+	top = common
+	top.Name = "root"
+	top.Type = tree.Dir
+	top.Mode = 0o755
+
+	file := common
+	file.Name = path.Base(o.Source)
+	file.Type = tree.File
+	file.Mode = 0o600
+	file.Size = -1 // unknown
+
+	intake := scan.NewIntake(ctx, r.Store)
+	if err := intake.File(&file, body); err != nil {
+		intake.Fail(err)
+	} else {
+		intake.Fail(intake.Dir(&top, []tree.Entry{file}))
+	}
+	if err := intake.Finish(); err != nil {
+		return top, stats, err
+	}
+
+	stats = report.Statistics{
+		Files:    1,
+		Dirs:     1,
+		Bytes:    file.Size,
+		New:      1,
+		Read:     file.Size,
+		Added:    intake.Added(),
+		Uploaded: intake.Uploaded(),
+		Packs:    intake.Packs(),
+	}
+	return top, stats, nil
 }
