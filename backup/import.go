@@ -49,7 +49,7 @@ type foreignSnapshot struct {
 type foreignEntry struct {
 	tree.Entry
 	key  string // equal for files with equal content, and for equal directories
-	from any    // what the other repository needs to find the content
+	from any    // the location of the content in the other repository
 }
 
 // importer imports snapshots, and remembers the files and directories that are already here.

@@ -223,8 +223,9 @@ func twoPasses(s *scene, rule bool) bool {
 	return s.intact(saved)
 }
 
-// Two packs contain the same chunk. While a prune lists the tombstones, an old tombstone names the first pack, and a new
-// tombstone names the second. The list contains only the new tombstone. A concurrent prune sees only the old tombstone.
+// Two packs contain the same chunk. While a prune lists the tombstones, an old tombstone names the first pack, and a
+// new tombstone names the second. The list contains only the new tombstone. A concurrent prune sees only the old
+// tombstone.
 func readTwice(s *scene, rule bool) bool {
 	w, x, y := s.machine(), s.machine(), s.machine()
 	a := w.orphan(1)
@@ -265,8 +266,8 @@ func (m *machine) copyOf(seed int, first pack.Name) pack.Name {
 	return m.orphan(seed)
 }
 
-// named writes a tombstone of the given packs. The own name of the tombstone begins with a byte close to near. So a test
-// can choose its place in a list, which is ordered by name.
+// named writes a tombstone of the given packs. The own name of the tombstone begins with a byte close to near. So a
+// test can choose its place in a list, which is ordered by name.
 func (s *scene) named(near byte, names ...pack.Name) {
 	s.t.Helper()
 	r := s.machine()

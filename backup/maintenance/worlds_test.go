@@ -274,8 +274,8 @@ func (w *world) audit() {
 	}
 }
 
-// promise records that s was reported as saved. It does nothing if a tombstone that this machine may not have read names
-// s, because the owner may have forgotten s.
+// promise records that s was reported as saved. It does nothing if a tombstone that this machine may not have read
+// names s, because the owner may have forgotten s.
 func (m *worldMachine) promise(s *snapshot.Snapshot) {
 	w := m.w
 	w.mu.Lock()
