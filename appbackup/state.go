@@ -213,8 +213,8 @@ func (c *call) openRepo() (err error) {
 	return err
 }
 
-// look returns the profile of the newest repository in the drive. It is not verified. The error is [keyring.ErrNotSetUp]
-// if the drive has no repository.
+// look returns the profile of the newest repository in the drive. It is not verified. The error is
+// [keyring.ErrNotSetUp] if the drive has no repository.
 func (c *call) look(ctx context.Context) (keyring.Profile, error) {
 	public, err := keyring.Look(ctx, c.backend)
 
