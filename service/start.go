@@ -117,6 +117,11 @@ func hasSystemd() bool {
 		return false
 	}
 
+	// The demo and the tests set this variable, so that they do not enable the real service of the user.
+	if os.Getenv("COFFER_NO_SYSTEMD") != "" {
+		return false
+	}
+
 	_, err := os.Stat("/run/systemd/system")
 	return err == nil
 }

@@ -28,6 +28,7 @@ func (p *person) withSystemd(systemctl string) *person {
 	dir := p.t.TempDir()
 	testfiles.Must(p.t, os.WriteFile(filepath.Join(dir, "systemctl"), []byte("#!/bin/sh\n"+systemctl+"\n"), 0o700))
 	p.env = append(p.env, "PATH="+dir+":"+os.Getenv("PATH"))
+	p.Env = append(p.Env, "COFFER_NO_SYSTEMD=")
 
 	const script = `mount -t tmpfs none /run && mkdir -p /run/systemd/system && shift && exec "$0" "$@"`
 	p.Enter = []string{"unshare", "--mount", "sh", "-c", script, testuser.Program(p.t, "coffer")}

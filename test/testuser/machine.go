@@ -36,6 +36,7 @@ func New(t testing.TB, env ...string) *Machine {
 	return &Machine{T: t, Home: home, Env: append([]string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + home, "LANG=C.UTF-8", "TERM=xterm", "NO_COLOR=1", isProgram + "=1",
 		"XDG_RUNTIME_DIR=" + filepath.Join(home, "run"), "COFFER_CONFIG=" + filepath.Join(home, "coffer.toml"),
+		"COFFER_NO_SYSTEMD=1",      // the systemd of the real machine is not for tests
 		"GORACE=atexit_sleep_ms=1", // by default, the race detector waits for a second at the end
 	}, env...)}
 }

@@ -60,6 +60,7 @@ func newComputer(t *testing.T) *computer {
 		testuser.Program(t, "coffer"), programs))
 
 	m := testuser.New(t, "PATH="+programs+":/usr/sbin:/usr/bin:/bin", "COFFER_CONFIG=", "XDG_RUNTIME_DIR=")
+	m.Env = append(m.Env, "COFFER_NO_SYSTEMD=")
 	testfiles.Must(t, os.Chmod(filepath.Dir(m.Home), 0o755))
 	root.Must("chown", nobody, m.Home)
 	m.Enter = []string{"unshare", "--mount", "--propagation", "slave", "sh", "-ec", playSystemd, "sh"}
