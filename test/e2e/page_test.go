@@ -17,8 +17,8 @@ import (
 	"coffer/test/need"
 )
 
-// visit opens the views of the page with a link of "coffer web".
-func visit(t *testing.T, link, name string) {
+// pageClient returns a function that sends requests to the page of a link of "coffer web", and the form for /login.
+func pageClient(t *testing.T, link string) (ask func(string, url.Values) (int, string), login url.Values) {
 	t.Helper()
 	u, err := url.Parse(strings.TrimSpace(link))
 	must(t, err)
@@ -29,9 +29,9 @@ func visit(t *testing.T, link, name string) {
 			return new(net.Dialer).DialContext(ctx, network, "127.0.0.1:"+u.Port())
 		},
 	}}
-	defer c.CloseIdleConnections()
+	t.Cleanup(c.CloseIdleConnections)
 	base := "http://" + u.Host
-	ask := func(path string, form url.Values, words ...string) {
+	ask = func(path string, form url.Values) (status int, page string) {
 		t.Helper()
 		method, body := http.MethodGet, io.Reader(nil)
 		if form != nil {
@@ -46,17 +46,30 @@ func visit(t *testing.T, link, name string) {
 		if path == "/login" {
 			base = strings.TrimSuffix(resp.Request.URL.String(), "/")
 		}
-		page, err := io.ReadAll(resp.Body)
-		if err != nil || resp.StatusCode >= 400 {
-			t.Errorf("%s: %s, %v\n%s", path, resp.Status, err, page)
+		text, err := io.ReadAll(resp.Body)
+		must(t, err)
+		return resp.StatusCode, string(text)
+	}
+	return ask, url.Values{"token": {u.Fragment}}
+}
+
+// visit opens the views of the page with a link of "coffer web".
+func visit(t *testing.T, link, name string) {
+	t.Helper()
+	request, login := pageClient(t, link)
+	ask := func(path string, form url.Values, words ...string) {
+		t.Helper()
+		status, page := request(path, form)
+		if status >= 400 {
+			t.Errorf("%s: status %d\n%s", path, status, page)
 		}
 		for _, w := range words {
-			if !strings.Contains(string(page), w) {
+			if !strings.Contains(page, w) {
 				t.Errorf("%s: %q is not there:\n%s", path, w, page)
 			}
 		}
 	}
-	ask("/login", url.Values{"token": {u.Fragment}}, "Everything is backed up")
+	ask("/login", login, "Everything is backed up")
 	ask("/settings", nil, "Recovery sheet", "Password")
 	ask("/restore?find="+name, nil, name+".txt")
 }

@@ -1,0 +1,58 @@
+package e2e
+
+import (
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"coffer/test/need"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
+)
+
+// TestDemoWithFolder checks "make demo FOLDER=…". The folder must stay unchanged, even after "Put back" on the page.
+func TestDemoWithFolder(t *testing.T) {
+	need.Linux(t)
+	t.Parallel()
+	script, err := filepath.Abs("../../tools/demo.sh")
+	must(t, err)
+
+	for _, way := range []string{"mount", "copy"} {
+		t.Run(way, func(t *testing.T) {
+			t.Parallel()
+			temporary := t.TempDir()
+			m := newMachine(t, "TMPDIR="+temporary)
+			m.Write("My letters/to Anna", "Dear Anna,")
+			m.Write("My letters/to Ben", "Dear Ben,")
+			if way == "mount" {
+				need.Namespaces(t)
+			} else {
+				m.Write("bin/unshare", "#!/bin/sh\nexit 1\n")
+				m.Sh("chmod +x bin/unshare")
+				m.Env = append(m.Env, "PATH="+m.Path("bin")+":"+strings.TrimSpace(m.Sh("echo $PATH")))
+			}
+
+			demo := m.Types(script, "My letters")
+			demo.Sees(map[string]string{"mount": "can only read", "copy": "gets a copy"}[way])
+			ask, login := pageClient(t, demo.Reads(`(http://\S+)\s`)[1])
+			ask("/login", login)
+			testuser.Eventually(t, "the first backup", func() bool {
+				_, page := ask("/restore?find=Ben", nil)
+				return strings.Contains(page, "to Ben")
+			})
+
+			m.Write("My letters/to Ben", "Dear Ben, this is new.")
+			before := describe(t, m.Home)
+			ask("/restore", url.Values{"path": {m.Path("My letters/to Ben")}})
+			demo.Interrupts()
+			demo.Ends(0)
+
+			testfiles.Same(t, describe(t, m.Home), before)
+			if left, err := os.ReadDir(temporary); err != nil || len(left) > 0 {
+				t.Errorf("the demo has left %v (%v)", left, err)
+			}
+		})
+	}
+}
