@@ -83,19 +83,9 @@ test: need-test test-tools ## backups, the S3 endpoint and the vault, with SoftH
 test-heavy: need-heavy tools ## the tests that "make test" leaves out: Chromium, Wine, PostgreSQL, systemd and AWS's clients
 	$(GO_TEST) -run '^$(HEAVY_PATTERN)$$' ./test/e2e $(HEAVY_FOLDERS)
 
-# Programs that tests start write their counters into the folder COFFER_COVER; see testuser.Program.
-COVER := $(CURDIR)/.cache/cover
-
 .PHONY: cover
-cover: need-test test-tools ## the coverage of each package by "make test", with the programs that tests start (PACKAGES=./machine/...)
-	rm -rf $(COVER)
-	mkdir -p $(COVER)/counters
-	status=0; COFFER_TESTS=$(LIGHT_MODE) COFFER_COVER=$(COVER)/counters $(GO_TEST) -cover -covermode=atomic -coverpkg=coffer/... \
-	  -skip '^$(HEAVY_PATTERN)$$' $(or $(PACKAGES),./test/e2e ./...) -args -test.gocoverdir=$(COVER)/counters \
-	  | sed 's/\tcoverage: .*//' || status=$$?; \
-	go tool covdata textfmt -i $(COVER)/counters -o $(COVER)/profile.txt; \
-	awk -f tools/cover.awk $(COVER)/profile.txt | sort -k 4; \
-	echo "cover: to see the lines, run: go tool cover -html $(COVER)/profile.txt"; exit $$status
+cover: need-test test-tools ## the coverage of each package by "make test", with the programs that tests start (PACKAGES=./machine/... runs only their tests)
+	COFFER_TESTS=$(LIGHT_MODE) tools/cover.sh $(GO_TEST) -skip '^$(HEAVY_PATTERN)$$' $(or $(PACKAGES),./test/e2e ./...)
 
 # the tests in test/e2e that the tag exhaustive adds or extends
 PACKAGED := TestFamily|TestRelease|TestPackagesReproducible

@@ -32,6 +32,10 @@ type Machine struct {
 
 // New returns a machine with an empty home folder. Its settings are in ~/coffer.toml. env contains more variables.
 func New(t testing.TB, env ...string) *Machine {
+	if coverDir != "" {
+		env = append([]string{"GOCOVERDIR=" + coverDir}, env...)
+	}
+
 	home := t.TempDir()
 	return &Machine{T: t, Home: home, Env: append([]string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + home, "LANG=C.UTF-8", "TERM=xterm", "NO_COLOR=1", isProgram + "=1",

@@ -22,6 +22,9 @@ var (
 	top   = findTop()
 )
 
+// coverDir is set by "make cover". Programs write their coverage counters there when they end, unless they are killed.
+var coverDir = os.Getenv("COFFER_COVER")
+
 // findTop returns the root of the repository. It runs before a test can change the working directory.
 func findTop() string {
 	dir, _ := os.Getwd()
@@ -76,8 +79,14 @@ var environ = slices.Clip(os.Environ())
 // program if it is not up to date.
 func Program(t testing.TB, name string) string {
 	t.Helper()
-	const build = `go build -trimpath -buildvcs=false -ldflags='-s -w' -o "$OUT/" ./cmd/`
-	folder, script := "test/bin", "CGO_ENABLED=0 "+build+name
+	folder, flags := "test/bin", "-trimpath -buildvcs=false -ldflags='-s -w'"
+	if coverDir != "" {
+		folder = "test/cover"
+		flags += " -cover -covermode=atomic -coverpkg=coffer/..."
+	}
+
+	build := "go build " + flags + ` -o "$OUT/" ./cmd/`
+	script := "CGO_ENABLED=0 " + build + name
 	switch {
 	case name == self:
 		path, err := os.Executable()
