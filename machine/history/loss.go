@@ -227,17 +227,29 @@ func (h *History) lossGaps(ctx context.Context, parts []Part, o RestoreOptions) 
 }
 
 // backupFor returns the backup of the source that a restore takes. If the restore takes its files from a source around
-// or inside this one, it returns the present backup as of until, or nil.
+// or inside this one, it returns the present backup as of until. It returns nil if there is none, or if the user has
+// removed the source. No backup can close the loss of such a source, and the source around it notices its own losses.
 func (l lossOf) backupFor(parts []Part, until time.Time) *snapshot.Snapshot {
 	for _, p := range parts {
 		if p.Backup.Source == l.Source {
 			return p.Backup
 		}
 	}
-	for _, b := range choose.Present(reachable(l.backups), until) {
-		return b.Snapshot
+
+	present := choose.Present(reachable(l.backups), until)
+	if len(present) == 0 {
+		return nil
 	}
-	return nil
+
+	own := present[0]
+	showsRemoval := func(p Part) bool {
+		around := choose.Within(p.chosen.Backup.Covers(), own.Covers())
+		return around && p.Backup.Order().After(own.Order()) && !p.Backup.Incomplete && !p.Backup.Lists(own.Source)
+	}
+	if slices.ContainsFunc(parts, showsRemoval) {
+		return nil
+	}
+	return own.Snapshot
 }
 
 // lossGap returns the gap of a loss. Its hint restores the lost files to the place where the restore o writes.
