@@ -55,32 +55,23 @@ an hour.`,
 
 func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *addFlags) error {
 	folder := f.f
-	switch {
-	case f.as != "" && len(args) > 0:
-		folder.Path, folder.Command = absolute(f.as), args
-	case f.as != "" || len(args) == 0:
-		return hint(usagef("what should be backed up?"), "coffer add PATH, or coffer add --as PATH -- COMMAND")
-	case len(args) > 1:
-		return usagef("unexpected argument %q: add takes one path", args[1])
-	default:
-		known, err := setup.NewFolder(absolute(args[0]))
-		if err != nil {
-			return err
-		}
-		folder.Path, folder.Exclude, folder.ExcludeCaches = known.Path, append(known.Exclude, f.f.Exclude...), known.ExcludeCaches
-		if err := m.Settings.Apart(absolute(args[0])); err != nil {
-			return err
-		}
+	if err := chooseSource(m.Settings, args, f.as, &folder); err != nil {
+		return err
 	}
+
+	// Check the settings before the commands run, which may take an hour.
 	alone := *m.Settings
 	alone.Folders = []config.Folder{folder}
 	complete, err := alone.Completed("/")
-	if err != nil { // before the commands run, which may take an hour
+	if err != nil {
 		return wrongArgument(err)
 	}
 	used := complete.Folders[0]
-	all, notes := alone.Folders, machine.Findings(nil)
-	if len(folder.Command) == 0 && folder.Before == "" { // otherwise, the user looks after the apps
+
+	// With a command, the user looks after the apps.
+	all := alone.Folders
+	var notes machine.Findings
+	if len(folder.Command) == 0 && folder.Before == "" {
 		all, notes = setup.WithApps(ctx, m.Settings, folder)
 	} else if _, err := folderAt(m.Settings, folder.Path); err == nil {
 		all = nil
@@ -98,6 +89,7 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 	case len(all) == 0:
 		return hint(usagef("%s is backed up already", folder.Path), "coffer status")
 	}
+
 	if len(folder.Command) > 0 {
 		size, took, err := apps.TryCommand(ctx, folder)
 		if err != nil {
@@ -105,6 +97,7 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 		}
 		a.done("Tried it: %s in %s.", human.Size(size), took.Round(time.Second))
 	}
+
 	if err := config.Add(a.configFile, &config.User{Folders: all}); err != nil {
 		return err
 	}
@@ -131,6 +124,30 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 	return err
 }
 
+// chooseSource sets the path of folder from the arguments. If as is not "", they are a command whose output is saved.
+func chooseSource(settings *config.User, args []string, as string, folder *config.Folder) error {
+	switch {
+	case as != "" && len(args) > 0:
+		folder.Path = absolute(as)
+		folder.Command = args
+		return nil
+	case as != "" || len(args) == 0:
+		return hint(usagef("what should be backed up?"), "coffer add PATH, or coffer add --as PATH -- COMMAND")
+	case len(args) > 1:
+		return usagef("unexpected argument %q: add takes one path", args[1])
+	}
+
+	path := absolute(args[0])
+	known, err := setup.NewFolder(path)
+	if err != nil {
+		return err
+	}
+	folder.Path = known.Path
+	folder.Exclude = append(known.Exclude, folder.Exclude...)
+	folder.ExcludeCaches = known.ExcludeCaches
+	return settings.Apart(path)
+}
+
 // noteOverlap warns if a new folder contains another one, or is inside another one. Both are backed up, because their
 // settings may exclude different files.
 func (a *app) noteOverlap(u *config.User, folder config.Folder) {
@@ -146,6 +163,7 @@ func (a *app) noteOverlap(u *config.User, folder config.Folder) {
 		}
 		return in
 	}
+
 	for _, f := range u.Folders {
 		if f.OnDisk() && folder.OnDisk() && !warn(folder, f) {
 			warn(f, folder)

@@ -15,13 +15,18 @@ import (
 func (a *app) noteLoad(ctx context.Context, m *machine.Machine, h *history.History, path string, until time.Time) {
 	for _, f := range m.Settings.Folders {
 		s, ok := apps.Of(f)
-		if _, in := config.Within(path, s.Dir); !ok || !in && path != f.Path {
+		_, inside := config.Within(path, s.Dir)
+		restoresServer := ok && (inside || path == f.Path)
+		if !restoresServer {
 			continue
 		}
+
 		v, err := h.At(ctx, f.Path, until)
 		if err != nil {
-			continue // at that time, the files of the server were backed up
+			// At that time, the files of the server were backed up.
+			continue
 		}
+
 		// The command names the backup, because the service may save a dump of the new, empty server meanwhile.
 		a.note("! The %s server of %s needs the dump of %s. Start only %s, then:\n  %scoffer restore %s --at %s --to - | %[5]s%[8]s", s.Name, config.FolderName(s.Dir),
 			shownTime(v.Time), cmp.Or(s.Container, "the server"), apps.Sudo(), shellPath(f.Path), v.Backup.ID[:8], s.Load())

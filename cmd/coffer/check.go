@@ -43,6 +43,7 @@ that a part was not checked, for example an unplugged disk.`,
 		Example: "  coffer check\n  coffer check --target Backup --repair",
 		RunE:    a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.check(ctx, m, &f) }),
 	}
+
 	fl := cmd.Flags()
 	fl.StringVar(&f.target, "target", "", "check only this `TARGET`")
 	fl.BoolVar(&f.quick, "quick", false, "check that everything is there, but do not read the files' content")
@@ -79,12 +80,15 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 	if f.giveUp && !f.repair {
 		return usagef("--give-up needs --repair")
 	}
+
 	all := []checked{}
 	var failures []error
 	for _, t := range targets {
-		if err := t.SyncKey(ctx); err != nil && !errors.Is(err, upstream.ErrUnavailable) { // a disk may be read-only
+		// A disk may be read-only, so the check goes on after an error.
+		if err := t.SyncKey(ctx); err != nil && !errors.Is(err, upstream.ErrUnavailable) {
 			a.note("! %s", human.Sentence(err.Error()))
 		}
+
 		repos, err := t.Writable(ctx)
 		if errors.Is(err, upstream.ErrUnavailable) && t.Unplugged() {
 			err = errhint.Reword(disk.ErrAway, fmt.Sprintf("%q is not checked, because it %s", t.Name, silence(t)))
@@ -93,9 +97,10 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 			all = append(all, checked{Target: t.Name, Error: err.Error()})
 			failures = append(failures, err)
 		}
+
 		for _, repo := range repos {
 			c, err := a.checkRepository(ctx, m, t, repo, f)
-			if g := m.Settings.S3; g.Listen != "" && g.Target == t.Name && repo.InUse {
+			if s3 := m.Settings.S3; s3.Listen != "" && s3.Target == t.Name && repo.InUse {
 				damage, lost := a.checkObjects(ctx, m, f)
 				c.LostObjects = damage.Lost
 				c.ForeignFiles = damage.Foreign
@@ -171,17 +176,20 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 	if err == nil {
 		report, err = repo.Check(ctx, maintenance.CheckOptions{ReadData: !f.quick, Progress: meter.update})
 	}
-	meter.stop() // first, because the bar would overwrite the result
+	// Stop the bar first, because it would overwrite the result.
+	meter.stop()
 	if err != nil {
 		return c, fmt.Errorf("%s: %w", repo.Name, err)
 	}
 	c.Report = &report
+
 	for _, gone := range report.Rollbacks {
 		a.note("! %s", gone)
 	}
 	if len(report.Rollbacks) > 0 && len(report.Problems) == 0 {
 		return c, fmt.Errorf("%s: %w", repo.Name, snapshot.ErrRollback)
 	}
+
 	if len(report.Problems) == 0 {
 		a.printRepair(c.Repaired)
 		if repo.InUse || report.Snapshots > 0 {
@@ -189,6 +197,7 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 		}
 		return c, nil
 	}
+
 	a.printDamage(report.Problems)
 	err = fmt.Errorf("%s: %w", repo.Name, errDamaged)
 	if f.repair && !f.giveUp {
@@ -218,6 +227,7 @@ func (a *app) printDamage(problems []maintenance.ObjectProblem) {
 			backups[path] = id
 		}
 	}
+
 	if len(backups) > 0 {
 		a.note("! %s cannot be restored from every backup:", human.Count(len(backups), "path"))
 	}

@@ -32,10 +32,15 @@ func (a *app) configCommand() *cobra.Command {
 func (a *app) watchSettings() func() {
 	file := absolute(a.configFile)
 	changed := func(file string) func() bool {
-		before, _ := os.ReadFile(file) // a missing file counts as empty
-		return func() bool { after, _ := os.ReadFile(file); return !bytes.Equal(before, after) }
+		// A missing file counts as empty.
+		before, _ := os.ReadFile(file)
+		return func() bool {
+			after, _ := os.ReadFile(file)
+			return !bytes.Equal(before, after)
+		}
 	}
 	settings, comments := changed(file), changed(config.CommentsFile(file))
+
 	return func() {
 		if comments() {
 			a.note("! coffer has rewritten the settings. Your comments are now in %s.", shellPath(config.CommentsFile(file)))
@@ -64,16 +69,21 @@ func (a *app) configEdit(c *cobra.Command, _ []string) error {
 	if _, err := os.Stat(a.configFile); err != nil {
 		return a.explainSettings(err)
 	}
-	usual := map[string]string{"linux": "editor", "darwin": "nano", "windows": "notepad"} // "editor" is Debian's name
+
+	// Debian calls the usual editor "editor".
+	usual := map[string]string{"linux": "editor", "darwin": "nano", "windows": "notepad"}
 	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), usual[runtime.GOOS], "vi")
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", editor+` "$1"`, "sh", a.configFile)
 	if runtime.GOOS == "windows" {
 		cmd = exec.CommandContext(ctx, editor, a.configFile)
 	}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.in, a.out, a.err
+	cmd.Stdin = a.in
+	cmd.Stdout = a.out
+	cmd.Stderr = a.err
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("running %s: %w", editor, err)
 	}
+
 	u, err := config.LoadUser(a.configFile)
 	if err == nil {
 		err = u.S3.Check()
@@ -125,6 +135,7 @@ func (a *app) concludeTest(told []notify.Delivery) error {
 			Hint: "Correct [notify]: coffer config edit",
 		})
 	}
+
 	if len(told) == 0 {
 		result += "\n  Nobody is notified of problems, because [notify] names no receiver, and there is no desktop."
 	}

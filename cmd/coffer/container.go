@@ -54,7 +54,8 @@ func (a *app) containerCommand() *cobra.Command {
 			return err
 		},
 	})
-	cmd.Hidden = true // the image runs it
+	// Only the image runs this command.
+	cmd.Hidden = true
 	cmd.Long = `Container runs the service with an S3 endpoint and a bucket that backs itself up.
 
   COFFER_TARGETS      folders and buckets, separated by spaces; the first one stores the objects

@@ -105,6 +105,7 @@ func (a *app) findPath(ctx context.Context, h *history.History, path string, unt
 	if v.Entry.Dir() {
 		return a.listFolder(ctx, h, path, v, until)
 	}
+
 	versions, unread := h.Versions(ctx, path)
 	if len(versions) == 0 {
 		return unread
@@ -112,6 +113,7 @@ func (a *app) findPath(ctx context.Context, h *history.History, path string, unt
 	if !until.IsZero() {
 		versions = slices.DeleteFunc(versions, func(v history.Version) bool { return v.Time.After(until) })
 	}
+
 	answer := []version{}
 	t := a.table()
 	times := make([]time.Time, len(versions))
@@ -123,6 +125,7 @@ func (a *app) findPath(ctx context.Context, h *history.History, path string, unt
 		answer = append(answer, version{Path: path, Time: v.Time, Size: v.Entry.Size})
 		fmt.Fprintf(t, "%s\t%s\n", shown[i], human.Size(v.Entry.Size))
 	}
+
 	if len(versions) > 1 && f.Host == "" && a.interactive() {
 		defer a.note("  To get an older version back: coffer restore %s --at %q%s", shellPath(path), shown[1], h.Flags())
 	}
@@ -137,6 +140,7 @@ func (a *app) findWord(ctx context.Context, h *history.History, word string, unt
 	if slices.ContainsFunc(all, func(f history.Found) bool { return f.Versions == 0 }) {
 		err = cmp.Or(err, errIncomplete)
 	}
+
 	if a.json {
 		return errors.Join(a.printJSON(all), err)
 	}
@@ -146,6 +150,7 @@ func (a *app) findWord(ctx context.Context, h *history.History, word string, unt
 	if len(all) == 0 {
 		return hint(fmt.Errorf("no file is called %q in any backup", word), "See what is left out: coffer skip")
 	}
+
 	t := a.table()
 	for _, found := range all {
 		state := fmt.Sprintf("%s, last %s", human.Count(found.Versions, "version"), shownTime(found.Last))
@@ -226,6 +231,7 @@ func (a *app) printGone(path string, changes []history.Changed, flags string) {
 		for _, p := range c.Gone[:min(len(c.Gone), fewLines)] {
 			names = append(names, shellPath(p))
 		}
+
 		a.printText("")
 		a.printText("Disappeared %s:", shownTime(c.Time))
 		for _, name := range names {

@@ -97,10 +97,12 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 		return usagef("missing --yes")
 	}
 	if f.undo && len(ids) == 0 {
-		if targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(checkup.Deleted(t)) == 0 }); len(targets) == 0 {
+		targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(checkup.Deleted(t)) == 0 })
+		if len(targets) == 0 {
 			return hint(usagef("which backups?"), "Name them by the IDs with which you deleted them: coffer forget --undo ID")
 		}
 	}
+
 	all := []forgotten{}
 	var unknown, failed error
 	var without []string // targets that do not have these backups
@@ -108,15 +110,19 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 		result, err := a.forgetAt(ctx, m, t, ids, f)
 		switch {
 		case errors.Is(err, snapshot.ErrNoSnapshot):
-			unknown, without = err, append(without, t.Name)
+			unknown = err
+			without = append(without, t.Name)
 		case errors.Is(err, upstream.ErrUnavailable) && t.Unplugged():
-			failed = errors.Join(failed, errhint.Reword(disk.ErrAway, fmt.Sprintf("nothing is deleted from %q, because it %s", t.Name, silence(t))))
-		case err != nil: // one target does not stop the others
+			text := fmt.Sprintf("nothing is deleted from %q, because it %s", t.Name, silence(t))
+			failed = errors.Join(failed, errhint.Reword(disk.ErrAway, text))
+		case err != nil:
+			// One target does not stop the others.
 			failed = errors.Join(failed, err)
 		default:
 			all = append(all, result)
 		}
 	}
+
 	switch {
 	case len(all) == 0 && failed != nil:
 		return failed
@@ -137,10 +143,12 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 	if err != nil {
 		return r, err
 	}
+
 	switch {
 	case f.oldKey:
 		r, err = a.forgetOldKey(ctx, t, f)
-	case len(ids) > 0: // they belong to one repository
+	case len(ids) > 0:
+		// The IDs belong to one repository.
 		for _, repo := range repos {
 			if err = a.forgetIn(ctx, m, repo, ids, f, &r); !errors.Is(err, snapshot.ErrNoSnapshot) {
 				break
@@ -151,9 +159,11 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 			err = errors.Join(err, a.forgetIn(ctx, m, repo, nil, f, &r))
 		}
 	}
-	if r.Target = t.Name; err != nil || f.undo {
+	r.Target = t.Name
+	if err != nil || f.undo {
 		return r, err
 	}
+
 	verb := "deleted"
 	if f.dryRun {
 		verb = "would be deleted"
@@ -161,23 +171,12 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 			a.printText("%s  %s", shownTime(d.Time), d.Folder)
 		}
 	}
-	for i := 0; f.free && !f.dryRun && i < len(repos); i++ {
-		release, err := a.awaitTurn(ctx, t.Machine)
-		if err != nil {
+	if f.free && !f.dryRun {
+		if r.Freed, err = a.pruneNow(ctx, t, repos, r.Freed); err != nil {
 			return r, err
 		}
-		meter := a.meter(repos[i].Name)
-		report, err := repos[i].Prune(ctx, maintenance.PruneOptions{Now: true, Progress: meter.update})
-		meter.stop()
-		release()
-		if errors.Is(err, maintenance.ErrListsLate) {
-			a.printText("%s: %v.", t.Name, err)
-			break
-		} else if err != nil {
-			return r, fmt.Errorf("%s: %w", repos[i].Name, err)
-		}
-		r.Freed += report.RemovedBytes
 	}
+
 	if !f.oldKey || f.free {
 		a.printText("%s: %s %s, %s kept, %s freed.", t.Name, human.Count(len(r.Deleted), "backup"), verb, human.Count(r.Kept, "backup"), human.Size(r.Freed))
 	}
@@ -185,6 +184,30 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 		r.Costly, err = a.adviseDeletion(ctx, t, repos)
 	}
 	return r, err
+}
+
+// pruneNow frees the space of deleted backups in repos. It returns freed plus the bytes that it has removed.
+func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.Repository, freed int64) (int64, error) {
+	for _, repo := range repos {
+		release, err := a.awaitTurn(ctx, t.Machine)
+		if err != nil {
+			return freed, err
+		}
+		meter := a.meter(repo.Name)
+		report, err := repo.Prune(ctx, maintenance.PruneOptions{Now: true, Progress: meter.update})
+		meter.stop()
+		release()
+
+		if errors.Is(err, maintenance.ErrListsLate) {
+			a.printText("%s: %v.", t.Name, err)
+			break
+		}
+		if err != nil {
+			return freed, fmt.Errorf("%s: %w", repo.Name, err)
+		}
+		freed += report.RemovedBytes
+	}
+	return freed, nil
 }
 
 // advisedDeletions is the number of choices that "forget --now" names at a full target.

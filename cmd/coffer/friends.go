@@ -34,6 +34,7 @@ has ten tries, or a few more if he keeps the servers apart for hours. If one of 
 helps him, he has twenty. If two do, he has no limit.`,
 		RunE: show,
 	}
+
 	var f passwordFlags
 	join := &cobra.Command{
 		Use:   "join",
@@ -50,14 +51,18 @@ without a code says where a server is now. In a script, write the line to standa
 	}
 	join.Flags().BoolVar(&f.fresh, "new", false, "leave your vault for the one of this line, or begin a new one with your server")
 	f.addFile(join)
-	cmd.AddCommand(&cobra.Command{Use: "list", Short: "Show friends, servers, and what to do", RunE: show}, join, &cobra.Command{
+
+	listCmd := &cobra.Command{Use: "list", Short: "Show friends, servers, and what to do", RunE: show}
+	invite := &cobra.Command{
 		Use:   "invite NAME",
 		Short: "Print a line for a person",
 		Long: `Invite prints a line with which a person can use the servers. The line is no vote. If the
 person has a server and should become a friend, also run "coffer friends confirm NAME".`,
 		Args: arguments(1, 1),
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error { return a.invite(ctx, m, args[0]) }),
-	}, &cobra.Command{
+	}
+
+	confirm := &cobra.Command{
 		Use:   "confirm NAME",
 		Short: "Vote to make an invited person a friend",
 		Long: `Confirm asks for the code that "coffer friends" shows on the person's computer. Get it by
@@ -68,7 +73,9 @@ In a script, write the code to standard input.`,
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.confirmFriend(ctx, m, args[0])
 		}),
-	}, &cobra.Command{
+	}
+
+	remove := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Vote to remove a friend",
 		Long:  `Remove takes effect when more than half of the friends have run it. It also ends your lines for this name.`,
@@ -76,8 +83,9 @@ In a script, write the code to standard input.`,
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.removeFriend(ctx, m, args[0])
 		}),
-	})
-	cmd.AddCommand(a.groupCommand())
+	}
+
+	cmd.AddCommand(listCmd, join, invite, confirm, remove, a.groupCommand())
 	return cmd
 }
 
@@ -182,15 +190,15 @@ func (a *app) joinFlow(ctx context.Context) error {
 func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (err error) {
 	v := m.VaultClient()
 	staleBefore := sheet.Check(m)
-	switch {
-	case a.interactive():
+	if a.interactive() {
 		f.joined, err = a.askLine(ctx, v, f.fresh)
-	default:
+	} else {
 		f.joined, err = a.readLine(ctx, v, "-", f.fresh)
 	}
 	if err != nil {
 		return err
 	}
+
 	if f.joined.Password == nil && (a.interactive() || f.file != "") {
 		if err := a.newPasswordFor(ctx, m, f); err != nil {
 			return err
@@ -232,13 +240,16 @@ func (a *app) readLine(ctx context.Context, v *client.Client, file string, fresh
 
 func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh bool) (*client.Joined, error) {
 	_, noCode := protocol.ParseCode(text)
-	if text = strings.TrimSpace(text); v.Joined() && text != "" && !strings.Contains(text, " ") && noCode != nil {
+	text = strings.TrimSpace(text)
+	onlyAddress := text != "" && !strings.Contains(text, " ") && noCode != nil
+	if v.Joined() && onlyAddress {
 		if err := v.AddAddress(ctx, text); err != nil {
 			return nil, err
 		}
 		r, err := v.Check(ctx)
 		return &client.Joined{Report: r}, err
 	}
+
 	if noCode == nil && v.Joined() {
 		err := errors.New("this is a code without an address")
 		return nil, hint(err, "Type the whole line. For the code of a new friend: coffer friends confirm NAME")
@@ -247,6 +258,7 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 	if err != nil {
 		return nil, err
 	}
+
 	j, err := v.Join(ctx, line, firstName(), fresh)
 	switch {
 	case is[*net.OpError](err):
@@ -264,6 +276,7 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 			a.printText("  Do you have a server, too? Type its line later: coffer friends join")
 		}
 	}
+
 	if j.Own && (!j.IsMember || len(j.Friends) > 1) {
 		a.printText("○ Your friends must reach this server. In your router, forward TCP port %s to it.", linePort(line))
 	}
@@ -306,6 +319,7 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 	if err != nil {
 		return err
 	}
+
 	if i.Replaces {
 		a.printText("! %s is a friend already. With the votes of most friends, the user of this line takes this place.", i.Name)
 	}
@@ -315,6 +329,7 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 	if i.Left < 10 {
 		a.printText("! You can make %s after this one. Used and expired lines count, too.", human.Count(i.Left, "line"))
 	}
+
 	a.printText("Each server needs its own home and owner. " +
 		"Whoever has a card and most of the servers can try passwords without a limit.")
 	a.printText("Send %s this line, to a number or address that you know. It works once, until %s:\n    %s", i.Name, i.Expires.Format("2 January"), i.Access)

@@ -119,15 +119,20 @@ type heir struct {
 }
 
 func (a *app) heirsList(m *machine.Machine) error {
-	s, t := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: m.HeirsFindings()}, a.table()
+	s := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: m.HeirsFindings()}
+	t := a.table()
 	a.printText("Sheets of %s:", keyring.SheetDate(s.Since))
 	for i, name := range m.Settings.Heirs.People {
-		p, asked := heir{name, m.HeirsAsked()[i]}, "not asked yet"
-		if s.People = append(s.People, p); !p.Asked.IsZero() {
+		p := heir{name, m.HeirsAsked()[i]}
+		s.People = append(s.People, p)
+
+		asked := "not asked yet"
+		if !p.Asked.IsZero() {
 			asked = "asked " + shownTime(p.Asked)
 		}
 		fmt.Fprintf(t, "  %s\t%s\n", human.Printable(name), asked)
 	}
+
 	printFindings(t, s.Findings)
 	return errors.Join(a.answer(s), t.Flush())
 }
@@ -357,19 +362,24 @@ func (a *app) writeSheets(m *machine.Machine, dir string, files []ask.Paper) err
 var errNoSheets = hint(errors.New("there are no sheets for this key"), "Make them: coffer heirs")
 
 func (a *app) heirsPrint(ctx context.Context, m *machine.Machine, name string, all bool, output string) error {
-	way, names := m.Ring.Profile().Heirs(), m.Settings.Heirs.Names()
+	way := m.Ring.Profile().Heirs()
+	names := m.Settings.Heirs.Names()
 	if way.Kit == nil {
 		return errNoSheets
 	}
+
 	var people []int
 	for i := range keyring.Heirs {
-		if all || name == fmt.Sprint(i+1) || i < len(names) && strings.EqualFold(name, names[i]) {
+		byNumber := name == fmt.Sprint(i+1)
+		byName := i < len(names) && strings.EqualFold(name, names[i])
+		if all || byNumber || byName {
 			people = append(people, i+1)
 		}
 	}
 	if people == nil {
 		return hint(usagef("whose sheet?"), fmt.Sprintf("Name one of %s, or the number of a sheet, or use --all.", human.And(names)))
 	}
+
 	if err := a.giveSheets(ctx, m, m.Settings.Heirs, way, people, output); err != nil {
 		return err
 	}
@@ -379,7 +389,8 @@ func (a *app) heirsPrint(ctx context.Context, m *machine.Machine, name string, a
 
 func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) error {
 	var err error
-	key, kit := m.Ring.Key(), m.Ring.Profile().Heirs().Kit
+	key := m.Ring.Key()
+	kit := m.Ring.Profile().Heirs().Kit
 	try := func(typed string) error {
 		var s keyring.HeirSheet
 		if err := s.Set(1, typed); err != nil {
@@ -395,6 +406,7 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 		a.done("This is %s, and it works. Also ask whether all nine numbers are still readable.", whose)
 		return m.RememberAsked(s.Person(), now())
 	}
+
 	switch {
 	case kit == nil:
 		err = errNoSheets

@@ -50,7 +50,8 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	shown := moments(all)
 	for i, b := range all {
 		changes := changeText(b.Added, b.Changed, b.Deleted)
-		if changes == "" { // the first backup, or only times and permissions changed
+		if changes == "" {
+			// This is the first backup, or only times and permissions changed.
 			changes = human.Count(b.Files, "file") + ", " + human.Size(b.Bytes)
 		}
 		if path == "" {
@@ -76,7 +77,8 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		a.note("  %q does not answer, and may have more.", name)
 	}
 	for _, name := range h.Hosts {
-		if f.Host == "" && strings.HasPrefix(name, h.Host+" ") { // another machine, or this one before it lost its state folder
+		if f.Host == "" && strings.HasPrefix(name, h.Host+" ") {
+			// This is another machine, or this one before it lost its state folder.
 			a.note("  There are more backups of %s: coffer history%s --from %s", h.Host, h.Flags(), human.ShellWord(name))
 		}
 	}
@@ -103,11 +105,13 @@ func moments(all []history.Changed) []string {
 
 // changeText lists changed, added and deleted files, at most three of each kind.
 func changeText(added, changed, deleted []string) string {
-	var parts []string
-	for _, kind := range []struct {
+	kinds := []struct {
 		verb  string
 		names []string
-	}{{"changed", changed}, {"added", added}, {"deleted", deleted}} {
+	}{{"changed", changed}, {"added", added}, {"deleted", deleted}}
+
+	var parts []string
+	for _, kind := range kinds {
 		const most = 3
 		switch n := len(kind.names); {
 		case n == 0:

@@ -62,6 +62,7 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, place, paper
 	if err != nil {
 		return err
 	}
+
 	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (backup.ImportReport, error) {
 		return machine.Copy(ctx, repos, to, forgotten, progress)
 	})
@@ -76,12 +77,14 @@ func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup
 			failed = errors.Join(failed, fmt.Errorf("nothing was imported to %q: %w", t.Name, err))
 			continue
 		}
+
 		meter := a.meter(t.Name)
 		r, err := run(repo, meter.update)
 		meter.stop()
 		if err != nil {
 			return errors.Join(failed, err)
 		}
+
 		imported := fmt.Sprintf("Imported %s to %q; %d were there already.", human.Count(len(r.Snapshots), "backup"), t.Name, r.Present)
 		failed = errors.Join(failed, a.conclude(imported, imported, copyGaps(r)))
 		a.noteOthers(repo, r.Snapshots)
@@ -121,6 +124,7 @@ func (a *app) importRestic(ctx context.Context, m *machine.Machine, place, passw
 	if err != nil {
 		return err
 	}
+
 	passwordFile = cmp.Or(passwordFile, os.Getenv("RESTIC_PASSWORD_FILE"))
 	password, err := a.password(ctx, passwordFile, "Password of the restic repository: ")
 	if err != nil {
@@ -130,6 +134,7 @@ func (a *app) importRestic(ctx context.Context, m *machine.Machine, place, passw
 	if err != nil {
 		return err
 	}
+
 	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (backup.ImportReport, error) {
 		return backup.ImportRestic(ctx, from, to.Catalog, config.FolderName, progress)
 	})

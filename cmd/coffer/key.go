@@ -195,11 +195,13 @@ type wayIn struct {
 
 func (a *app) keyList(m *machine.Machine) error {
 	names := map[string]string{keyring.MethodPaper: "paper key", keyring.MethodPassword: "password", keyring.MethodHeirs: "sheets for your family"}
-	all, t := []wayIn{}, a.table()
+	all := []wayIn{}
+	t := a.table()
 	for _, way := range m.Ring.Profile().Ways() {
 		all = append(all, wayIn{way.Kind, way.Since})
 		fmt.Fprintf(t, "%s\tsince %s\n", names[way.Kind], way.Since.Local().Format("2 January 2006"))
 	}
+
 	printFindings(t, append(checkup.Keys(m), sheet.Findings(m)...))
 	return errors.Join(a.answer(all), t.Flush())
 }

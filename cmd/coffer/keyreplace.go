@@ -63,7 +63,8 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 	switch {
 	case asks && !a.interactive():
 		return hint(usagef("what should open the backups if this machine is lost?"), "coffer key replace --paper-key FILE")
-	case f.paperKey != "" && a.hasPaperKey(f.paperKey, m.Ring.Key()): // an earlier run was interrupted after the switch
+	case f.paperKey != "" && a.hasPaperKey(f.paperKey, m.Ring.Key()):
+		// An earlier run was interrupted after the switch.
 		err := a.spreadKey(ctx, m, f.paperKey+" contains the key that is in use. For another new key, choose a new file.")
 		err = errors.Join(err, a.applied(ctx, m.Settings))
 		return errors.Join(err, a.answer(keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}))
@@ -72,6 +73,7 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 			return err
 		}
 	}
+
 	a.explainNewKey(ctx, m)
 	if asks {
 		a.printText("Did someone only see your paper key? He also needs one of your disks, or access to your storage.\n  If he has neither, keep the key.")
@@ -79,12 +81,15 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 			a.printText("  But with it, he could also act as you among the friends who protect your password.\n" +
 				"  This only ends when most of them have invited your new key, and confirmed its code.")
 		}
-		if sure, err := a.sure(ctx, "Make a new key?"); err != nil {
+		sure, err := a.sure(ctx, "Make a new key?")
+		if err != nil {
 			return err
-		} else if !sure {
+		}
+		if !sure {
 			return m.Ring.DropNext()
 		}
 	}
+
 	old := m.Ring.Key()
 	err := a.newKey(ctx, m, f)
 	if m.Ring.Key().Equal(old) {
@@ -110,6 +115,7 @@ func (a *app) explainNewKey(ctx context.Context, m *machine.Machine) {
 		_, size, _ = h.Newest()
 	}
 	a.printText("A new key needs a complete new backup of %s at each target.", human.Size(size))
+
 	const usualRate = 10e6 / 8 // bytes per second
 	for _, t := range m.Targets() {
 		if took := time.Duration(size/usualRate) * time.Second; t.URL != "" && took > time.Hour {
@@ -126,6 +132,7 @@ func (a *app) explainNewKey(ctx context.Context, m *machine.Machine) {
 			}
 		}
 	}
+
 	if m.Settings.S3.Listen != "" {
 		a.printText("  The S3 endpoint keeps the old key, also for new objects, until its objects are encrypted again.")
 	}
@@ -198,9 +205,12 @@ func (a *app) spreadKey(ctx context.Context, m *machine.Machine, done string) er
 // keepNextKey prints the new key or protects it with a password, as the flags say. Without flags, it does what the user
 // has chosen for the old key.
 func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machine, next seal.Key) (ways []keyring.Method, err error) {
-	asks, before := f.paperKey == "" && f.password.file == "", m.Ring.Profile()
+	asks := f.paperKey == "" && f.password.file == ""
+	before := m.Ring.Profile()
 	own := m.Ring.State().Own
-	if f.password.file != "" || asks && before.Has(keyring.MethodPassword) && keyring.Vault(m.Settings.StateDir).Joined() {
+
+	asksPassword := asks && before.Has(keyring.MethodPassword) && keyring.Vault(m.Settings.StateDir).Joined()
+	if f.password.file != "" || asksPassword {
 		if asks {
 			a.printText("The new key needs a different password, because each card has its own ten tries.")
 		}
@@ -213,6 +223,7 @@ func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machi
 		}
 		ways = append(ways, way)
 	}
+
 	switch {
 	case f.paperKey != "":
 		if err = a.writePaperKey(f.paperKey, m.Settings, next); err == nil {
@@ -298,6 +309,7 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 	if err != nil {
 		return r, err
 	}
+
 	count := human.Count(len(old.Replaced), "backup")
 	if f.from.Host != "" {
 		count += fmt.Sprintf(" of %q", f.from.Host)
@@ -323,6 +335,7 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 			a.done("%s deleted from %q. The space is free within three days.", count, t.Name)
 		}
 	}
+
 	for _, s := range old.Replaced {
 		r.Deleted = append(r.Deleted, history.Describe(s))
 	}
@@ -335,7 +348,9 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 		a.printText("○ Kept on %q: %s of %q, which has not saved these folders with the new key.", t.Name, human.Count(n, "backup"), host)
 		a.printText("  If that machine is gone, and you have its files back: coffer forget --old-key --from %s", human.ShellWord(host))
 	}
-	if r.Kept += old.Named; old.Named > 0 {
+
+	r.Kept += old.Named
+	if old.Named > 0 {
 		a.printText("○ Kept: %s that you have given a name.", human.Count(old.Named, "backup"))
 	}
 	r.Kept += old.Pinned

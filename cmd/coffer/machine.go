@@ -102,10 +102,12 @@ type fromFlags struct {
 func (f *fromFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.at, "at", "", "use the last backup up to `TIME`: yesterday, 18:40, \"2 days ago\", 2026-12-03, or an ID from \"coffer history --json\"")
 	f.addFrom(cmd)
+
 	check := cmd.Args
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		for _, arg := range args {
-			if f.at == "" || strings.Contains(f.at, " ") { // the time was in quotes
+			if f.at == "" || strings.Contains(f.at, " ") {
+				// The time was in quotes.
 				break
 			}
 			whole := f.at + " " + arg
@@ -132,6 +134,7 @@ func (f *fromFlags) until() (time.Time, error) {
 	if f.at == "" {
 		return time.Time{}, nil
 	}
+
 	at, err := human.ParseUntil(f.at, time.Now())
 	if err != nil {
 		err = usageError{err}
@@ -142,10 +145,12 @@ func (f *fromFlags) until() (time.Time, error) {
 // history opens the backups that the flags select.
 func (a *app) history(ctx context.Context, m *machine.Machine, f *fromFlags) (*history.History, error) {
 	if otherOwner(m.Settings.StateDir) != "" {
-		m.Settings.CacheDir = "" // root's files in the cache would stop the owner's backups
+		// The cache stays off, because root's files in it would stop the owner's backups.
+		m.Settings.CacheDir = ""
 	}
 	if m.Visit != nil {
-		f.Wait = 0 // a visit has no cache that could replace a slow target
+		// A visit has no cache that could replace a slow target.
+		f.Wait = 0
 	}
 	h, err := history.Open(ctx, m, f.From)
 	if errors.Is(err, disk.ErrAway) {
@@ -160,7 +165,9 @@ func explainNotThen(ctx context.Context, h *history.History, path string, until 
 	if !errors.Is(err, history.ErrNotBackedUp) {
 		return err
 	}
-	all, _ := h.Versions(ctx, path) // they only explain err
+
+	// The versions only explain err, so their own error does not matter.
+	all, _ := h.Versions(ctx, path)
 	if len(all) == 0 {
 		return hint(err, whereToLook(h, path))
 	}
@@ -216,7 +223,8 @@ func absolute(path string) string {
 	}
 	dir, err := os.Getwd()
 	if err != nil {
-		dir = "/" // the current folder was removed
+		// The current folder was removed.
+		dir = "/"
 	}
 	if abs, err := config.Expand(dir, path); err == nil {
 		return abs
@@ -230,6 +238,7 @@ const serviceTimeout = 5 * time.Second
 func (a *app) applied(ctx context.Context, u *config.User) error {
 	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
+
 	now, err := service.NewClient(u.Control).ReloadSettings(ctx)
 	switch {
 	case errors.Is(err, service.ErrNotRunning):

@@ -25,11 +25,13 @@ import (
 func main() {
 	hideMemory()
 	collector.Limit()
-	if filepath.Base(os.Args[0]) == "cofferd" { // a link to this program
+	if filepath.Base(os.Args[0]) == "cofferd" {
+		// The name is a link to this program.
 		os.Exit(service.Main(os.Args[1:], flows))
 	}
 	a := &app{in: os.Stdin, out: os.Stdout, err: os.Stderr}
-	cobra.MousetrapHelpText = "" // otherwise, cobra refuses a double-click
+	// Otherwise, cobra refuses a double-click.
+	cobra.MousetrapHelpText = ""
 
 	args := os.Args[1:]
 	if isClick(args) {
@@ -51,7 +53,8 @@ func isClick(args []string) bool {
 func run(args []string, a *app) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop) // a second signal ends the program at once
+	// A second signal ends the program at once.
+	context.AfterFunc(ctx, stop)
 
 	// A command must also clean up when its terminal is closed, which sends several signals. nohup ignores them.
 	if !signal.Ignored(syscall.SIGHUP) {

@@ -48,13 +48,16 @@ func writeManual(root *cobra.Command, dir string) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
+
 	root.DisableAutoGenTag = true
-	root.PersistentFlags().Lookup("config").DefValue = "" // the default depends on the machine that builds the manual
+	// The default depends on the machine that builds the manual.
+	root.PersistentFlags().Lookup("config").DefValue = ""
 	var statuses []string
 	for _, e := range exitTexts {
 		statuses = append(statuses, fmt.Sprintf("%d: %s", e.code, e.text))
 	}
 	root.Long += manTail + strings.Join(statuses, "; ") + "."
+
 	settings := fmt.Sprintf(settingsPage, manDate.Format("Jan 2006"), coffer.ExampleSettings)
 	if err := os.WriteFile(filepath.Join(dir, "coffer.toml.5"), md2man.Render([]byte(settings)), 0o644); err != nil {
 		return err

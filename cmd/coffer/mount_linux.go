@@ -27,18 +27,25 @@ func (a *app) mount(ctx context.Context, m *machine.Machine, dir string, f *from
 	if err != nil {
 		return err
 	}
+
 	server, err := a.serveFUSE(ctx, h, dir)
 	if err != nil {
 		return fmt.Errorf("mounting %s: %w", dir, err)
 	}
 	a.note("Your backups are in %s. Ctrl-C unmounts them.", dir)
+
 	ended := make(chan struct{})
-	go func() { server.Wait(); close(ended) }()
+	go func() {
+		server.Wait()
+		close(ended)
+	}()
 	select {
-	case <-ended: // another program has unmounted dir
+	case <-ended:
+		// Another program has unmounted dir.
 		return nil
 	case <-ctx.Done():
 	}
+
 	if server.Unmount() != nil {
 		a.note("A program still uses %s. The folder disappears when the program closes it.", dir)
 		return detach(context.WithoutCancel(ctx), dir)
@@ -52,6 +59,7 @@ func prepareMount(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return fmt.Errorf("mounting: %w", err)
 	}
+
 	entries, err := os.ReadDir(dir)
 	switch {
 	case err != nil:
@@ -59,6 +67,7 @@ func prepareMount(dir string) error {
 	case len(entries) > 0:
 		return hint(usagef("%s is not empty", dir), "Choose an empty folder, because a mount hides the files below it.")
 	}
+
 	f, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
 		return hint(fmt.Errorf("this system cannot mount: %w", err), `Run "sudo modprobe fuse"; a container needs the device /dev/fuse. "coffer restore" works without it`)
@@ -85,7 +94,8 @@ func (a *app) mountedBackups(ctx context.Context, own *history.History) ([]mount
 		return nil, err
 	}
 	if h.Problem != nil {
-		a.printError(h.Problem) // show the backups that can be read
+		// Show the backups that can be read.
+		a.printError(h.Problem)
 	}
 
 	var there []choose.Backup
@@ -117,7 +127,8 @@ func (a *app) serveFUSE(ctx context.Context, own *history.History, dir string) (
 		return nil, err
 	}
 
-	root, forever := new(folderNode), 24*time.Hour // backups never change
+	// Backups never change.
+	root, forever := new(folderNode), 24*time.Hour
 	o := &fs.Options{
 		MountOptions: fuse.MountOptions{
 			FsName: "coffer", Name: "coffer", Options: []string{"ro"}, DirectMount: os.Geteuid() == 0,

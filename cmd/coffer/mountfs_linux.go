@@ -38,7 +38,8 @@ const latestName = "latest"
 type folderNode struct{ fs.Inode }
 
 func (n *folderNode) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrOut) syscall.Errno {
-	out.Mode, out.Nlink = syscall.S_IFDIR|0o755, 2
+	out.Mode = syscall.S_IFDIR | 0o755
+	out.Nlink = 2
 	return 0
 }
 
@@ -86,7 +87,8 @@ func (n *entryNode) add(ctx context.Context, parent *fs.Inode, out *fuse.EntryOu
 	n.attr(&out.Attr)
 	stable := fs.StableAttr{Mode: entryTypes[n.e.Type], Ino: number(n.snapshot, parent.StableAttr().Ino, n.e.Name)}
 	if n.e.Links {
-		stable.Ino = number(n.snapshot, n.e.Device, fmt.Sprint(n.e.Inode, n.e.Size, n.e.ModTime.UnixNano())) // the content may differ
+		// The content may differ for one inode.
+		stable.Ino = number(n.snapshot, n.e.Device, fmt.Sprint(n.e.Inode, n.e.Size, n.e.ModTime.UnixNano()))
 	}
 	return parent.NewInode(ctx, n, stable)
 }
@@ -103,13 +105,17 @@ func (n *entryNode) attr(out *fuse.Attr) {
 	out.Mode = entryTypes[e.Type] | e.Mode
 	out.Owner = fuse.Owner{Uid: e.UID, Gid: e.GID}
 	out.SetTimes(&e.ModTime, &e.ModTime, &e.ModTime)
-	out.Nlink, out.Blksize = 1, 128<<10
+	out.Blksize = 128 << 10
+	out.Nlink = 1
 	if e.Links || e.Dir() {
-		out.Nlink = 2 // the backup does not contain the exact number
+		// The backup does not contain the exact number.
+		out.Nlink = 2
 	}
+
 	switch e.Type {
 	case "file":
-		out.Size, out.Blocks = uint64(e.Size), uint64(n.e.Stored()+511)/512
+		out.Size = uint64(e.Size)
+		out.Blocks = uint64(n.e.Stored()+511) / 512
 	case "symlink":
 		out.Size = uint64(len(e.Target))
 	case "chardev", "blockdev":
@@ -192,7 +198,8 @@ func (n *entryNode) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint
 	if err != nil {
 		return nil, 0, n.report.errno(err)
 	}
-	return &fileHandle{n.report, f}, fuse.FOPEN_KEEP_CACHE, 0 // a snapshot never changes
+	// A snapshot never changes.
+	return &fileHandle{n.report, f}, fuse.FOPEN_KEEP_CACHE, 0
 }
 
 // fileHandle is an open file.
@@ -203,7 +210,8 @@ type fileHandle struct {
 
 func (h *fileHandle) Read(ctx context.Context, dest []byte, off int64) (fuse.ReadResult, syscall.Errno) {
 	n, err := h.f.ReadAt(ctx, dest, off)
-	if err != nil && err != io.EOF { // the error of a broken connection may wrap io.EOF
+	// The error of a broken connection may wrap io.EOF.
+	if err != nil && err != io.EOF {
 		return nil, h.report.errno(err)
 	}
 	return fuse.ReadResultData(dest[:n]), 0

@@ -27,9 +27,11 @@ password: "coffer recover" continues with them.`,
 }
 
 func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
-	if !a.json { // the newest paper key may not open all backups yet
+	// The newest paper key may not open all backups yet.
+	if !a.json {
 		printFindings(a.err, append(checkup.Keys(m), sheet.Findings(m)...))
 	}
+
 	if !yes {
 		if !a.interactive() {
 			return usagef("missing --yes")
@@ -42,12 +44,14 @@ func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 			return errors.New("nothing was changed")
 		}
 	}
+
 	if err := service.Stop(ctx, m.Settings); err != nil {
 		return err
 	}
 	if err := m.Off(); err != nil {
 		return err
 	}
+
 	a.done("coffer is off. Your backups are still here:")
 	for _, t := range m.Targets() {
 		a.printText("  %s  %s", t.Name, t.Address())

@@ -31,6 +31,7 @@ func (a *app) writePaperKey(file string, settings *config.User, key seal.Key) er
 	if _, err := os.Lstat(file); err == nil && !a.hasPaperKey(file, key) {
 		return fmt.Errorf("writing the paper key: %s: %w", file, fs.ErrExist)
 	}
+
 	text := "# coffer paper key of " + settings.Host + ". It opens all backups.\n"
 	for _, t := range settings.Targets {
 		text += "# Backups: " + human.Line(sheet.Describe(t)) + "\n"
@@ -46,7 +47,8 @@ func (a *app) writePaperKey(file string, settings *config.User, key seal.Key) er
 func placeForKey(settings *config.User, file string) (string, error) {
 	dir, name := filepath.Split(file)
 	dir, err := filepath.EvalSymlinks(dir + ".")
-	if err == nil && !filepath.IsAbs(dir) { // not filepath.Abs: after a symlink, ".." is not the parent in the path
+	// Do not use filepath.Abs: after a symlink, ".." is not the parent in the path.
+	if err == nil && !filepath.IsAbs(dir) {
 		var here string
 		if here, err = filepath.EvalSymlinks(absolute(".")); err == nil {
 			dir = filepath.Join(here, dir)
@@ -58,6 +60,7 @@ func placeForKey(settings *config.User, file string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	real := filepath.Join(dir, name)
 	if folder := cmp.Or(machine.BackedUpIn(settings, real), machine.BackedUpIn(settings, absolute(file))); folder != "" {
 		return "", hint(usagef("the paper key must not be in a backup, and %s is in the backups of %s", file, folder), "Choose a file in another place, for example on a USB stick.")

@@ -76,6 +76,7 @@ disks, so a disk and the password are enough. Ten wrong tries destroy the vault'
 			return a.setPassword(ctx, m, &f)
 		}),
 	}
+
 	fl := cmd.Flags()
 	fl.BoolVar(&try, "try", false, "check whether you remember the password; the right one clears the wrong tries")
 	fl.BoolVar(&card, "card", false, "print the card again")

@@ -33,6 +33,7 @@ func (a *app) pause(ctx context.Context, m *machine.Machine, args []string) erro
 		a.done("Backups run again.")
 		return nil
 	}
+
 	d, err := time.ParseDuration(length)
 	if err != nil || d <= 0 {
 		return hint(usagef("%q is not a duration", length), "Write it as 90m or 8h.")

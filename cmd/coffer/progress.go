@@ -32,7 +32,8 @@ type progressLine struct {
 func (a *app) meter(name string) *meter {
 	m := &meter{name: name, out: a.err, page: a.page, json: a.json, every: time.Minute, last: time.Now()}
 	if !a.json && a.terminal() {
-		m.bar, m.every = true, 200*time.Millisecond
+		m.bar = true
+		m.every = 200 * time.Millisecond
 	}
 	return m
 }
@@ -47,6 +48,7 @@ func (m *meter) update(p report.Progress) {
 		m.page.Progress(name+": "+progressText(p), p.Bytes, p.AllBytes)
 		return
 	}
+
 	if time.Since(m.last) < m.every {
 		return
 	}
@@ -54,7 +56,8 @@ func (m *meter) update(p report.Progress) {
 	switch {
 	case m.json:
 		_ = json.NewEncoder(m.out).Encode(progressLine{m.name, p})
-	case m.bar: // the terminal cuts a long line, because these codes turn wrapping off and on
+	case m.bar:
+		// The terminal cuts a long line, because these codes turn wrapping off and on.
 		fmt.Fprintf(m.out, "\x1b[?7l\r%s [%s] %s\x1b[K\x1b[?7h", human.Printable(m.name), bar(p), progressText(p))
 	default:
 		fmt.Fprintf(m.out, "coffer: %s: %s\n", human.Printable(m.name), progressText(p))
@@ -64,7 +67,8 @@ func (m *meter) update(p report.Progress) {
 func bar(p report.Progress) string {
 	const width = 38
 	done, all := p.Bytes, p.AllBytes
-	if all == 0 { // a quick check reads no content
+	if all == 0 {
+		// A quick check reads no content.
 		done, all = p.Files, p.AllFiles
 	}
 	full := int(width * min(done, all) / max(all, 1))
@@ -79,10 +83,12 @@ func progressText(p report.Progress) string {
 	if p.Bytes == 0 && p.AllBytes == 0 {
 		return s
 	}
+
 	s += ", " + human.Size(p.Bytes)
 	if p.Counted {
 		s += " of " + human.Size(p.AllBytes)
 	}
+
 	took := time.Since(p.Started)
 	if p.Started.IsZero() || took < 5*time.Second {
 		return s // too early to say

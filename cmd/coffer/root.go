@@ -50,6 +50,7 @@ func (a *app) root() *cobra.Command {
 		Args:              noCommand,
 		RunE:              func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
+
 	root.SetOut(a.out)
 	root.SetErr(a.err)
 	root.SetVersionTemplate("coffer {{.Version}}\n")
@@ -57,6 +58,7 @@ func (a *app) root() *cobra.Command {
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return hint(usageError{err}, cmd.CommandPath()+" --help")
 	})
+
 	root.PersistentFlags().StringVar(&a.configFile, "config", config.UserFile(), "use these settings; $COFFER_CONFIG")
 	root.PersistentFlags().BoolVar(&a.json, "json", false, "print results and errors as JSON")
 	a.addCommands(root)
@@ -75,6 +77,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		}
 		root.AddCommand(commands...)
 	}
+
 	cobra.EnableCommandSorting = false
 	add("Begin", a.setupCommand(), a.recoverCommand())
 	add("Every day", a.statusCommand(), a.findCommand(), a.restoreCommand(), a.backupCommand(), a.pauseCommand(), a.webCommand())
@@ -140,6 +143,7 @@ func noCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
+
 	err := usagef("there is no command %q", cmd.CommandPath()+" "+args[0])
 	cmd.SuggestionsMinimumDistance = 2
 	near := cmd.SuggestionsFor(args[0])

@@ -53,6 +53,7 @@ machines cannot, unless the settings contain tls_cert or allow_plain.`,
 	on.Flags().BoolVar(&here, "here", false, "use this target as it is, even if objects have moved away or not arrived")
 	on.Flags().BoolVar(&yes, "yes", false, "ask nothing, and stop the endpoint of another machine")
 	on.Flags().StringVar(&listen, "listen", "", "listen on this `HOST:PORT` (default 127.0.0.1:9421)")
+
 	off := &cobra.Command{
 		Use: "off", Short: "Turn the S3 endpoint off, and remove its access keys",
 		Long: `Off asks before it deletes the access keys of your programs. The objects stay at their target.
@@ -60,6 +61,7 @@ Buckets get no new backups, but their earlier backups stay.`,
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.s3Off(ctx, m, yes) }),
 	}
 	off.Flags().BoolVar(&yes, "yes", false, "ask nothing")
+
 	env := &cobra.Command{
 		Use:   "env",
 		Short: "Print what an S3 program needs: endpoint, region and access key",
@@ -68,12 +70,14 @@ Buckets get no new backups, but their earlier backups stay.`,
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.s3Env(ctx, m, id) }),
 	}
 	env.Flags().StringVar(&id, "key", "", "print this access `KEY`, not the first one")
+
 	add := &cobra.Command{
 		Use: "add [NAME]", Short: "Create an access key for an S3 program", Example: "  coffer s3 key add photos --bucket 'photos*' --read-only",
 		Long: `Add creates an access key. "coffer s3 env" prints it with its secret.`,
 		Args: arguments(0, 1),
 		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
-			if key.AccessKey = firstArg(args); readOnly {
+			key.AccessKey = firstArg(args)
+			if readOnly {
 				key.Rights = "read"
 			}
 			return a.s3KeyAdd(ctx, m, key)
@@ -81,18 +85,23 @@ Buckets get no new backups, but their earlier backups stay.`,
 	}
 	add.Flags().StringArrayVar(&key.Buckets, "bucket", nil, "the key opens this `BUCKET`; * at the end matches anything; repeat for several (default all)")
 	add.Flags().BoolVar(&readOnly, "read-only", false, "the key can only read")
-	return group("s3", "Use the S3 endpoint", a.s3AddCommand(), on, off, env, a.s3MoveCommand(), group(
-		"key", "Manage the access keys of S3 programs", add,
-		&cobra.Command{
-			Use: "list", Short: "List the keys, without their secrets",
-			RunE: a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.s3KeyList(m) }),
-		},
-		&cobra.Command{
-			Use: "remove NAME", Short: "Remove an access key", Args: arguments(1, 1),
-			RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
-				return a.s3KeyRemove(ctx, m, args[0])
-			}),
-		}))
+
+	listKeys := &cobra.Command{
+		Use:   "list",
+		Short: "List the keys, without their secrets",
+		RunE:  a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.s3KeyList(m) }),
+	}
+	remove := &cobra.Command{
+		Use:   "remove NAME",
+		Short: "Remove an access key",
+		Args:  arguments(1, 1),
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.s3KeyRemove(ctx, m, args[0])
+		}),
+	}
+
+	keys := group("key", "Manage the access keys of S3 programs", add, listKeys, remove)
+	return group("s3", "Use the S3 endpoint", a.s3AddCommand(), on, off, env, a.s3MoveCommand(), keys)
 }
 
 // s3TurnedOn is the output of "s3 on" with --json.
@@ -270,10 +279,12 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 	if err != nil {
 		return nil // the settings of the endpoint have a fault, which the next steps report
 	}
+
 	soon, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
 	err = t.UseEndpoint(soon, false)
-	if t.EndpointHasOldKey() { // anyone who can write to the target can cause this
+	// Anyone who can write to the target can cause this.
+	if t.EndpointHasOldKey() {
 		a.note("! The S3 endpoint at %q has an older key, which also opens its new objects.", t.Name)
 		a.note("  If it has no bucket, it gets the new key by itself. Otherwise: coffer s3 move")
 	}
@@ -283,6 +294,7 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 	if !errors.Is(err, machine.ErrOtherEndpoint) {
 		return nil // after another error, the service tries again
 	}
+
 	if !yes && !a.interactive() {
 		return hint(err, "To stop it, and continue with its objects here: coffer s3 on --yes")
 	}
@@ -292,6 +304,7 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 			return cmp.Or(err, errors.New("nothing was changed"))
 		}
 	}
+
 	if err := a.giveUpMoves(ctx, t); err != nil {
 		return err
 	}
@@ -401,6 +414,7 @@ func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 	if id == "" {
 		id = g.Keys[0].AccessKey
 	}
+
 	e, err := a.accessOf(ctx, m, id)
 	if err != nil {
 		return err
@@ -450,11 +464,13 @@ func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.S3Key) 
 	if err := a.findObjects(ctx, m); err != nil {
 		return err
 	}
+
 	k, err := a.saveAccessKey(m, k, newSecret())
 	if err != nil {
 		return err
 	}
-	if m.Settings.S3.Listen == "" { // the first key turns the endpoint on
+	if m.Settings.S3.Listen == "" {
+		// The first key turns the endpoint on.
 		if err := config.SetS3Listen(a.configFile, config.DefaultS3Listen); err != nil {
 			return err
 		}
@@ -499,7 +515,8 @@ func (a *app) saveAccessKey(m *machine.Machine, k config.S3Key, secret string) (
 // printAccessKey prints the name of a new access key, and how to use it.
 func (a *app) printAccessKey(k config.S3Key) error {
 	label := ""
-	if isTerminal(a.out) { // a script reads only the key
+	// A script reads only the key.
+	if isTerminal(a.out) {
 		label = tick + " New access key: "
 	}
 	a.printText("%s%s", label, k.AccessKey)

@@ -40,7 +40,8 @@ type search struct {
 func (s *search) gaps() []report.Gap {
 	gaps := slices.Concat(s.doubts, s.Gaps)
 	for _, t := range s.unconfirmed {
-		if slices.ContainsFunc(s.Named, t.SameAddress) { // settings from before the theft confirm it
+		if slices.ContainsFunc(s.Named, t.SameAddress) {
+			// Settings from before the theft confirm it.
 			continue
 		}
 		gaps = append(gaps, report.Gap{
@@ -188,7 +189,8 @@ func parseTheft(text string) (time.Time, error) {
 	if err != nil {
 		return at, usageError{err}
 	}
-	if now := time.Now(); at.After(now) { // the thief may still make backups
+	if now := time.Now(); at.After(now) {
+		// The thief may still make backups.
 		at = now
 	}
 	return at, nil

@@ -29,7 +29,9 @@ func (a *app) serviceCommand() *cobra.Command {
 			return err
 		}),
 	})
-	cmd.Hidden = runtime.GOOS == "linux" // people use cofferd and systemctl
+
+	// On Linux, people use cofferd and systemctl.
+	cmd.Hidden = runtime.GOOS == "linux"
 	cmd.Flags().BoolVar(&supervise, "supervise", false, "write service.log, and start again after a crash")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !supervise {

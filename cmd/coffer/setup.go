@@ -338,7 +338,8 @@ func (a *app) begin(ctx context.Context, m *machine.Machine, f *setupFlags) erro
 // start starts the service. ready says how backups begin. It is empty if start has reported a problem of the service. A
 // service that does not start is a gap.
 func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (answer setUp, ready string, err error) {
-	if err := a.applied(ctx, m.Settings); err != nil { // without systemd, "coffer off" leaves the service running
+	// Without systemd, "coffer off" leaves the service running.
+	if err := a.applied(ctx, m.Settings); err != nil {
 		return answer, "", err
 	}
 
@@ -372,7 +373,8 @@ func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (
 
 // noteFullDiskAccess tells the user of a Mac how to let the service read all files.
 func (a *app) noteFullDiskAccess() {
-	if runtime.GOOS == "darwin" { // this process has the permissions of the terminal, so it cannot test those of the service
+	if runtime.GOOS == "darwin" {
+		// This process has the permissions of the terminal, so it cannot test those of the service.
 		program, _ := os.Executable()
 		a.printText(fullDiskAccess, program)
 	}
@@ -380,13 +382,16 @@ func (a *app) noteFullDiskAccess() {
 
 // chooseWayIn asks whether a paper key or a password should open the backups, and creates it.
 func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.User, key seal.Key) (ways []keyring.Method, err error) {
-	if f.paperKey != "" { // before the user chooses a password
+	// Check the file before the user chooses a password.
+	if f.paperKey != "" {
 		if _, err := placeForKey(settings, f.paperKey); err != nil {
 			return nil, err
 		}
 	}
+
 	byPassword := f.password.vault != ""
-	f.password.fresh = true // an earlier setup may have left another vault
+	// An earlier setup may have left another vault.
+	f.password.fresh = true
 	asks := f.paperKey == "" && !f.yes && a.interactive()
 	paperWay := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
 	if asks && !byPassword {
@@ -400,6 +405,7 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 		}
 		byPassword = true
 	}
+
 	if byPassword {
 		way, err := a.protect(ctx, &f.password, settings, key)
 		if err != nil {
@@ -407,6 +413,7 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 		}
 		ways = append(ways, way)
 	}
+
 	paper := len(ways) == 0
 	if !paper && asks {
 		const question = "Do you want your key on paper, too?\n" +
@@ -415,6 +422,7 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 			return nil, err
 		}
 	}
+
 	switch {
 	case f.paperKey != "":
 		if err := a.writePaperKey(f.paperKey, settings, key); err != nil {

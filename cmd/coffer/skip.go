@@ -53,13 +53,17 @@ func (a *app) skip(ctx context.Context, m *machine.Machine, patterns []string, p
 		folders = make([]config.Folder, 1)
 		folders[0], err = folderAt(m.Settings, path)
 	}
-	if err == nil && len(patterns) > 0 {
-		if err = a.changeSkipped(folders, patterns, undo); err == nil {
-			err = a.applied(ctx, m.Settings)
-		}
-	}
 	if err != nil {
 		return err
+	}
+
+	if len(patterns) > 0 {
+		if err := a.changeSkipped(folders, patterns, undo); err != nil {
+			return err
+		}
+		if err := a.applied(ctx, m.Settings); err != nil {
+			return err
+		}
 	}
 	return a.showSkipped(ctx, m, folders)
 }
@@ -76,6 +80,7 @@ func (a *app) changeSkipped(folders []config.Folder, patterns []string, undo boo
 	if undo {
 		clear(added)
 	}
+
 	return config.Edit(a.configFile, func(u *config.User) {
 		for i, f := range u.Folders {
 			if n := slices.IndexFunc(folders, func(chosen config.Folder) bool { return chosen.Name == f.Name }); n >= 0 {
@@ -91,13 +96,20 @@ func addPattern(added map[string][]string, folders []config.Folder, pattern stri
 	if strings.HasPrefix(pattern, "#") {
 		return hint(usagef(`"%s" would have no effect: # begins a comment`, pattern), "coffer skip "+human.ShellWord(`\`+pattern))
 	}
+
 	var useless error
 	used := false
 	for _, f := range folders {
 		all := ignore.Check(f.Path, append(slices.Clone(f.Exclude), pattern))
-		if n := slices.IndexFunc(all, func(p ignore.IneffectivePattern) bool { return p.Pattern == pattern }); n < 0 {
-			added[f.Name], used = append(added[f.Name], pattern), true
-		} else if useless = usagef(`"%s" would have no effect: %s`, pattern, all[n].Why); all[n].Instead != "" {
+		n := slices.IndexFunc(all, func(p ignore.IneffectivePattern) bool { return p.Pattern == pattern })
+		if n < 0 {
+			added[f.Name] = append(added[f.Name], pattern)
+			used = true
+			continue
+		}
+
+		useless = usagef(`"%s" would have no effect: %s`, pattern, all[n].Why)
+		if all[n].Instead != "" {
 			useless = hint(useless, "use "+all[n].Instead)
 		}
 	}
@@ -120,7 +132,8 @@ func (a *app) showSkipped(ctx context.Context, m *machine.Machine, folders []con
 			a.printText("  %s", p)
 		}
 		for i, p := range left.Biggest {
-			if s.Largest = append(s.Largest, p.Path); i == 0 {
+			s.Largest = append(s.Largest, p.Path)
+			if i == 0 {
 				a.printText("  Largest:")
 			}
 			a.printText("%10s  %s", human.Size(p.Bytes), shellPath(p.Path))

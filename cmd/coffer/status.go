@@ -116,6 +116,7 @@ func (s *status) judge() {
 
 func (a *app) printStatus(m *machine.Machine, s status) error {
 	fmt.Fprintf(a.out, "%s\n\n", human.Printable(s.Text))
+
 	t := a.table()
 	if s.Service != nil {
 		for _, f := range s.Service.Folders {
@@ -130,6 +131,7 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 			}
 			fmt.Fprintf(t, "  %s\t%s\n", human.Line(f.Name), size)
 		}
+
 		fmt.Fprintln(t)
 		for _, x := range s.Service.Targets {
 			state := strings.Trim(x.Room()+", "+x.Presence(), ", ")
@@ -143,6 +145,7 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 			fmt.Fprintf(t, "  %s\t%s\n", human.Line(x.Name), x.Kind())
 		}
 	}
+
 	if line := s.endpointLine(&m.Settings.S3); line != "" {
 		fmt.Fprintf(t, "\n  %s\n", human.Line(line))
 	}

@@ -38,6 +38,7 @@ A bucket's access key comes from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
 	add.Flags().StringVar(&name, "name", "", "call it `NAME`")
 	add.Flags().BoolVar(&history, "history", false, "also copy the backups that you have")
 	addPrograms(add, &programs)
+
 	cmd := group("target", "Add, list, edit or remove disks, buckets and servers", add,
 		&cobra.Command{Use: "list", Short: "List the targets", RunE: a.on(a.targetList)},
 		&cobra.Command{Use: "edit [NAME]", Short: "Enter a new access key for a bucket", Args: arguments(0, 1),
@@ -132,7 +133,8 @@ func sizeOfFolders(ctx context.Context, m *machine.Machine) (size int64) {
 	defer cancel()
 	for _, f := range m.Settings.Folders {
 		if f.OnDisk() {
-			seen, _ := m.LeftOut(ctx, f) // the backups report errors
+			// The backups report errors, so this step does not.
+			seen, _ := m.LeftOut(ctx, f)
 			size += seen.Size
 		}
 	}

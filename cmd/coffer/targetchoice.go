@@ -64,7 +64,8 @@ func targetAt(place string) (config.Target, error) {
 		path = absolute(place)
 	}
 	t, err := setup.NewTarget(path)
-	if errors.Is(err, setup.ErrMissing) && !filepath.IsAbs(place) && strings.Index(place, ".") > 0 { // HOST/BUCKET
+	if errors.Is(err, setup.ErrMissing) && !filepath.IsAbs(place) && strings.Index(place, ".") > 0 {
+		// The user may mean HOST/BUCKET.
 		err = hint(err, errhint.Of(err)+"\nAn address begins with https:// or sftp://.")
 	}
 	return t, err

@@ -79,7 +79,8 @@ func isOrAre(n int, thing string) string {
 // printError writes an error, and below it what to do.
 func (a *app) printError(err error) {
 	mark := "✗"
-	if a.terminal() && os.Getenv("NO_COLOR") == "" { // no-color.org
+	// See no-color.org for this variable.
+	if a.terminal() && os.Getenv("NO_COLOR") == "" {
 		mark = "\x1b[1;31m✗\x1b[0m"
 	}
 	fmt.Fprintf(a.err, "%s %s\n", mark, human.Printable(human.Sentence(err.Error())))
@@ -109,12 +110,14 @@ func (a *app) printJSON(v any) error {
 	all := reflect.New(reflect.TypeOf(v))
 	all.Elem().Set(reflect.ValueOf(v))
 	prepareJSON(all)
+
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
 	e.SetIndent("", "  ")
 	if err := e.Encode(all.Interface()); err != nil {
 		return err
 	}
+
 	_, err := a.out.Write(markedByte.ReplaceAllFunc(b.Bytes(), func(m []byte) []byte {
 		r, _ := utf8.DecodeRune(m)
 		return fmt.Appendf(nil, `\udc%02x`, r-firstMark)
@@ -148,15 +151,18 @@ func (a *app) ask(ctx context.Context, prompt string) (string, error) {
 	return a.wait(ctx, func() (string, error) {
 		var line []byte
 		one := make([]byte, 1)
-		for { // read single bytes, because the next line may be a password that askSecret must read
+		// Read single bytes, because the next line may be a password that askSecret must read.
+		for {
 			n, err := a.in.Read(one)
-			if n == 1 && one[0] == '\n' || err == io.EOF && len(line) > 0 {
+			complete := (n == 1 && one[0] == '\n') || (err == io.EOF && len(line) > 0)
+			if complete {
 				return strings.TrimSpace(string(line)), nil
 			}
 			if err != nil {
 				return "", fmt.Errorf("reading from the terminal: %w", err)
 			}
-			if line = append(line, one[:n]...); len(line) > maxLine {
+			line = append(line, one[:n]...)
+			if len(line) > maxLine {
 				return "", errors.New("the line is too long")
 			}
 		}
@@ -183,11 +189,13 @@ func (a *app) askSecret(ctx context.Context, prompt string) (string, error) {
 	fd := int(a.in.Fd())
 	before, err := term.GetState(fd)
 	if err == nil {
-		err = hush(fd) // before the prompt, so a fast typist's password stays hidden
+		// Turn the echo off before the prompt, so a fast typist's password stays hidden.
+		err = hush(fd)
 	}
 	if err != nil {
 		return "", fmt.Errorf("reading from the terminal: %w", err)
 	}
+
 	fmt.Fprint(a.err, prompt)
 	defer fmt.Fprintln(a.err)
 	s, err := a.wait(ctx, func() (string, error) {
@@ -207,6 +215,7 @@ func (a *app) wait(ctx context.Context, read func() (string, error)) (string, er
 		s   string
 		err error
 	}
+
 	done := make(chan answer, 1)
 	go func() {
 		s, err := read()
@@ -260,6 +269,7 @@ func (a *app) readSecret(path string) (string, error) {
 		}
 		defer f.Close()
 	}
+
 	b, err := io.ReadAll(transform.NewReader(io.LimitReader(f, maxSecret), unicode.BOMOverride(transform.Nop)))
 	if err != nil {
 		return "", err

@@ -188,7 +188,8 @@ func openFile(ctx context.Context, name string, content []byte) (remove func(), 
 		return func() {}, errNoDesktop
 	}
 	file := filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer", name)
-	remove = func() { _ = os.Remove(file) } // it disappears with the session in any case
+	// The file disappears with the session in any case.
+	remove = func() { _ = os.Remove(file) }
 	return remove, showFile(ctx, file, content)
 }
 
@@ -200,6 +201,7 @@ func showFile(ctx context.Context, file string, content []byte) error {
 	if err := os.WriteFile(file, content, 0o600); err != nil {
 		return err
 	}
+
 	switch runtime.GOOS {
 	case "windows":
 		return launch(ctx, "rundll32", "url.dll,FileProtocolHandler", file)
