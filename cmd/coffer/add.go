@@ -18,8 +18,8 @@ import (
 )
 
 type addFlags struct {
-	as string
-	f  config.Folder
+	as     string
+	folder config.Folder
 }
 
 func (a *app) addCommand() *cobra.Command {
@@ -45,16 +45,16 @@ an hour.`,
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&f.as, "as", "", "back up the output of a command as this `PATH`")
-	fl.StringArrayVar(&f.f.Schedule, "schedule", nil, "back up at this `TIME` only, as 02:30 or 'Mon..Fri 20:15'; repeat for several")
-	fl.StringVar(&f.f.Before, "before", "", "run this shell `COMMAND` first; the default of --schedule is then 03:00")
-	fl.StringVar(&f.f.After, "after", "", "run this shell `COMMAND` afterwards")
-	fl.StringVar(&f.f.User, "user", "", "run the commands as this `USER`; only for root")
-	fl.StringArrayVar(&f.f.Exclude, "skip", nil, "leave out files that match this `PATTERN`; repeat for several")
+	fl.StringArrayVar(&f.folder.Schedule, "schedule", nil, "back up at this `TIME` only, as 02:30 or 'Mon..Fri 20:15'; repeat for several")
+	fl.StringVar(&f.folder.Before, "before", "", "run this shell `COMMAND` first; the default of --schedule is then 03:00")
+	fl.StringVar(&f.folder.After, "after", "", "run this shell `COMMAND` afterwards")
+	fl.StringVar(&f.folder.User, "user", "", "run the commands as this `USER`; only for root")
+	fl.StringArrayVar(&f.folder.Exclude, "skip", nil, "leave out files that match this `PATTERN`; repeat for several")
 	return cmd
 }
 
 func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *addFlags) error {
-	folder := f.f
+	folder := f.folder
 	if err := chooseSource(m.Settings, args, f.as, &folder); err != nil {
 		return err
 	}

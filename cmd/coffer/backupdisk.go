@@ -27,7 +27,7 @@ import (
 type diskAnswer struct {
 	asked     bool
 	elsewhere bool           // the disks that are plugged in may not have the backups
-	place     *config.Target // a typed path or address
+	target    *config.Target // a typed path or address
 	typed     string         // see [getkey.Dialog.Typed]
 }
 
@@ -43,7 +43,7 @@ const (
 // askDisk waits for a disk with backups that this user may read, unless there is one, or the flags make it unnecessary.
 // It chooses no disk, because a recovery opens all of them.
 func (a *app) askDisk(ctx context.Context, f *recoverFlags, got *diskAnswer) error {
-	if f.place != nil || f.target != "" || f.password.card != "" || f.paperKey != "" || !a.interactive() {
+	if f.foundTarget != nil || f.target != "" || f.password.card != "" || f.paperKey != "" || !a.interactive() {
 		return nil
 	}
 	found, closed, err := setup.FindOnDisks()
@@ -73,8 +73,8 @@ func (a *app) askDisk(ctx context.Context, f *recoverFlags, got *diskAnswer) err
 		case unmountedPrefix:
 			closedFolder, err = mountBackups(ctx, rest)
 		case typedPrefix:
-			got.place = new(config.Target)
-			*got.place, err = answeredTarget(rest)
+			got.target = new(config.Target)
+			*got.target, err = answeredTarget(rest)
 		}
 		return err
 	}
@@ -85,9 +85,9 @@ func (a *app) askDisk(ctx context.Context, f *recoverFlags, got *diskAnswer) err
 	switch {
 	case closedFolder != "":
 		return a.askTakeOver(ctx, closedFolder)
-	case got.place != nil && isBucket(*got.place):
-		return a.askKeys(ctx, *got.place, func(t config.Target) error {
-			got.place = &t
+	case got.target != nil && isBucket(*got.target):
+		return a.askKeys(ctx, *got.target, func(t config.Target) error {
+			got.target = &t
 			return nil
 		})
 	}

@@ -81,12 +81,12 @@ Without COFFER_TARGETS, it runs the service with the settings in the volume.`
 
 // containerSettings are the values of the variables.
 type containerSettings struct {
-	places []string
-	bucket string
-	secret string
-	key    seal.Key
+	locations []string
+	bucket    string
+	secret    string
+	key       seal.Key
 
-	confirmed []string // the places that the user knows to be empty
+	confirmed []string // the locations that the user knows to be empty
 }
 
 // container applies the variables, and runs the service. It returns only after an error.
@@ -125,21 +125,21 @@ func (a *app) container(ctx context.Context) error {
 
 // confirmEmpty fills an empty volume, although some targets are empty. It is a command and no variable, because a
 // variable would stay, and also apply when a disk is not mounted.
-func (a *app) confirmEmpty(ctx context.Context, places []string) error {
+func (a *app) confirmEmpty(ctx context.Context, locations []string) error {
 	c, err := a.readContainerSettings()
 	if err != nil {
 		return err
 	}
-	for _, place := range places {
-		if !slices.Contains(c.places, place) {
-			return usagef("%s does not contain %s", targetsVariable, place)
+	for _, location := range locations {
+		if !slices.Contains(c.locations, location) {
+			return usagef("%s does not contain %s", targetsVariable, location)
 		}
 	}
 	if disk.Exists(a.configFile) {
 		return hint(usagef("--empty needs an empty volume"), "Remove the volume first: docker compose down --volumes")
 	}
 
-	c.confirmed = places
+	c.confirmed = locations
 	if _, err := a.applyContainerSettings(ctx, c); err != nil {
 		return err
 	}
@@ -147,10 +147,10 @@ func (a *app) confirmEmpty(ctx context.Context, places []string) error {
 	return nil
 }
 
-// checkEmpty returns an error unless the user has confirmed all empty places. A disk that is not mounted looks like a
+// checkEmpty returns an error unless the user has confirmed all empty locations. A disk that is not mounted looks like a
 // lost one, and new objects would go to the disk below it.
 func (c containerSettings) checkEmpty(empty []string) error {
-	if !slices.ContainsFunc(empty, func(place string) bool { return !slices.Contains(c.confirmed, place) }) {
+	if !slices.ContainsFunc(empty, func(location string) bool { return !slices.Contains(c.confirmed, location) }) {
 		return nil
 	}
 	err := fmt.Errorf("there is nothing at %s, although another target is in use", human.And(empty))
@@ -171,9 +171,9 @@ func awaitService(ctx context.Context, m *machine.Machine) error {
 // readContainerSettings reads and checks the variables. The container never creates a key, because that key would be
 // lost together with the volume.
 func (a *app) readContainerSettings() (c containerSettings, err error) {
-	c.places = strings.Fields(os.Getenv(targetsVariable))
+	c.locations = strings.Fields(os.Getenv(targetsVariable))
 	c.bucket = os.Getenv(bucketVariable)
-	if len(c.places) == 0 || c.bucket == "" {
+	if len(c.locations) == 0 || c.bucket == "" {
 		err := usagef("the container needs %s and %s", targetsVariable, bucketVariable)
 		return c, hint(err, "All variables: docker run --rm coffer coffer container --help")
 	}
@@ -249,8 +249,8 @@ func (a *app) applyContainerSettings(ctx context.Context, c containerSettings) (
 		a.note("! The key was replaced. Put the new paper key into %s.", paperKeyVariable)
 	}
 
-	for _, place := range c.places {
-		if m, err = a.addContainerTarget(ctx, m, place); err != nil {
+	for _, location := range c.locations {
+		if m, err = a.addContainerTarget(ctx, m, location); err != nil {
 			return nil, err
 		}
 	}
@@ -274,36 +274,36 @@ func (a *app) applyContainerSettings(ctx context.Context, c containerSettings) (
 }
 
 // containerTarget makes the settings of a target, and saves the access key of a bucket.
-func (a *app) containerTarget(ctx context.Context, place string) (config.Target, error) {
-	t, err := a.newTarget(ctx, place)
+func (a *app) containerTarget(ctx context.Context, location string) (config.Target, error) {
+	t, err := a.newTarget(ctx, location)
 	switch {
 	case errors.Is(err, setup.ErrMissing):
-		return t, hint(err, "Mount a folder of the host there, for example with: docker run -v /mnt/disk:"+place)
-	case err == nil && t.URL == "" && a.inVolume(place):
-		err := usagef("the target %s is in the volume of this container, and would be lost with it", place)
+		return t, hint(err, "Mount a folder of the host there, for example with: docker run -v /mnt/disk:"+location)
+	case err == nil && t.URL == "" && a.inVolume(location):
+		err := usagef("the target %s is in the volume of this container, and would be lost with it", location)
 		return t, hint(err, "Use a folder of the host, or a bucket.")
 	}
 	return t, err
 }
 
-// targetIn returns the target of m that is at place, or in a folder there. It returns nil if there is none.
-func targetIn(m *machine.Machine, place string) *machine.Target {
+// targetIn returns the target of m that is at location, or in a folder there. It returns nil if there is none.
+func targetIn(m *machine.Machine, location string) *machine.Target {
 	for _, t := range m.Targets() {
-		_, inside := config.Within(place, t.Dir())
-		if t.URL == place || (t.URL == "" && inside) {
+		_, inside := config.Within(location, t.Dir())
+		if t.URL == location || (t.URL == "" && inside) {
 			return t
 		}
 	}
 	return nil
 }
 
-// addContainerTarget adds the target at place, unless m has it. It returns the machine with the new settings.
-func (a *app) addContainerTarget(ctx context.Context, m *machine.Machine, place string) (*machine.Machine, error) {
-	if targetIn(m, place) != nil {
+// addContainerTarget adds the target at location, unless m has it. It returns the machine with the new settings.
+func (a *app) addContainerTarget(ctx context.Context, m *machine.Machine, location string) (*machine.Machine, error) {
+	if targetIn(m, location) != nil {
 		return m, nil
 	}
 
-	t, err := a.containerTarget(ctx, place)
+	t, err := a.containerTarget(ctx, location)
 	if err != nil {
 		return nil, err
 	}
@@ -350,8 +350,8 @@ func (a *app) openEndpointToContainers(m *machine.Machine, c containerSettings) 
 func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 	var all, used []config.Target
 	var empty []string
-	for _, place := range c.places {
-		t, err := a.containerTarget(ctx, place)
+	for _, location := range c.locations {
+		t, err := a.containerTarget(ctx, location)
 		if err != nil {
 			return err
 		}
@@ -363,9 +363,9 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 		case err == nil:
 			used = append(used, t)
 		case errors.Is(err, keyring.ErrNotSetUp), errors.Is(err, fs.ErrNotExist):
-			empty = append(empty, place)
+			empty = append(empty, location)
 		default:
-			return fmt.Errorf("%s: %w", place, err)
+			return fmt.Errorf("%s: %w", location, err)
 		}
 	}
 
@@ -385,9 +385,9 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 }
 
 // recoverContainer gets the settings of a lost container back, with all its buckets and access keys. It sets up the
-// empty places again that were its targets.
+// empty locations again that were its targets.
 func (a *app) recoverContainer(ctx context.Context, c containerSettings, targets []config.Target, empty []string) error {
-	// Backups name targets, so the names of the places need only differ.
+	// Backups name targets, so the names of the locations need only differ.
 	for i := range targets {
 		targets[i].Name = fmt.Sprintf("%s %d", targets[i].Name, i+1)
 	}
@@ -422,9 +422,9 @@ func (a *app) recoverContainer(ctx context.Context, c containerSettings, targets
 	}
 	a.note("The volume was empty, so the settings come from the last backup.")
 
-	for _, place := range empty {
-		if err := a.recreateTarget(ctx, targetIn(m, place)); err != nil {
-			return fmt.Errorf("%s: %w", place, err)
+	for _, location := range empty {
+		if err := a.recreateTarget(ctx, targetIn(m, location)); err != nil {
+			return fmt.Errorf("%s: %w", location, err)
 		}
 	}
 	return s.Finish()

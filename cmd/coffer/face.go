@@ -99,7 +99,7 @@ func (a *app) mayOpenPapers() bool {
 			return false
 		}
 	}
-	_, err := placeForKey(settings, filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
+	_, err := paperKeyPath(settings, filepath.Join(os.Getenv("XDG_RUNTIME_DIR"), "coffer"))
 	return err == nil
 }
 

@@ -332,7 +332,7 @@ func (a *app) printSheets(ctx context.Context, m *machine.Machine, files []ask.P
 
 // writeSheets writes files into dir, which must be neither in the backups nor next to them.
 func (a *app) writeSheets(m *machine.Machine, dir string, files []ask.Paper) error {
-	probe, err := placeForKey(m.Settings, filepath.Join(dir, "Sheet.pdf"))
+	probe, err := paperKeyPath(m.Settings, filepath.Join(dir, "Sheet.pdf"))
 	if err != nil {
 		return err
 	}

@@ -48,13 +48,13 @@ rclone:REMOTE:PATH. If an import is interrupted, run it again to continue.`,
 	return cmd
 }
 
-// importCoffer copies coffer's backups at place, which have another key, to each target of this machine.
-func (a *app) importCoffer(ctx context.Context, m *machine.Machine, place, paperKey string, forgotten bool) error {
+// importCoffer copies coffer's backups at location, which have another key, to each target of this machine.
+func (a *app) importCoffer(ctx context.Context, m *machine.Machine, location, paperKey string, forgotten bool) error {
 	key, err := a.readPaperKey(paperKey)
 	if err != nil {
 		return err
 	}
-	from, err := targetAt(place)
+	from, err := targetAt(location)
 	if err != nil {
 		return err
 	}
@@ -119,8 +119,8 @@ func (a *app) noteOthers(repo *backup.Repo, imported []*snapshot.Snapshot) {
 	}
 }
 
-func (a *app) importRestic(ctx context.Context, m *machine.Machine, place, passwordFile string) error {
-	files, err := resticFiles(ctx, place)
+func (a *app) importRestic(ctx context.Context, m *machine.Machine, location, passwordFile string) error {
+	files, err := resticFiles(ctx, location)
 	if err != nil {
 		return err
 	}
@@ -140,16 +140,16 @@ func (a *app) importRestic(ctx context.Context, m *machine.Machine, place, passw
 	})
 }
 
-func resticFiles(ctx context.Context, place string) (restic.Files, error) {
-	if strings.HasPrefix(place, "sftp:") || strings.HasPrefix(place, "rclone:") {
+func resticFiles(ctx context.Context, location string) (restic.Files, error) {
+	if strings.HasPrefix(location, "sftp:") || strings.HasPrefix(location, "rclone:") {
 		return nil, hint(usagef("a restic repository must be in a folder or a bucket"), `Mount it as a folder first, with "sshfs" or "rclone mount".`)
 	}
-	if !strings.Contains(place, "://") {
-		return restic.Folder(absolute(place))
+	if !strings.Contains(location, "://") {
+		return restic.Folder(absolute(location))
 	}
-	b, err := machine.OpenBackend(ctx, config.Target{URL: place})
+	b, err := machine.OpenBackend(ctx, config.Target{URL: location})
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", place, err)
+		return nil, fmt.Errorf("%s: %w", location, err)
 	}
 	return backup.ResticBackend(b), nil
 }

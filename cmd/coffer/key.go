@@ -74,7 +74,7 @@ func (a *app) showKey(m *machine.Machine) error {
 	// Standard output may be a file, as in "> FILE".
 	file, err := os.Readlink("/proc/self/fd/1")
 	if err == nil && filepath.IsAbs(file) && !strings.HasPrefix(file, "/dev/") {
-		if _, err := placeForKey(m.Settings, file); is[usageError](err) {
+		if _, err := paperKeyPath(m.Settings, file); is[usageError](err) {
 			return err
 		}
 	}
@@ -99,7 +99,7 @@ func (a *app) writeKeyPage(m *machine.Machine, output string) error {
 	if err != nil {
 		return err
 	}
-	file, err := placeForKey(m.Settings, output)
+	file, err := paperKeyPath(m.Settings, output)
 	if err != nil {
 		return err
 	}

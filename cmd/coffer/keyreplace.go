@@ -69,7 +69,7 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 		err = errors.Join(err, a.applied(ctx, m.Settings))
 		return errors.Join(err, a.answer(keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}))
 	case f.paperKey != "":
-		if _, err := placeForKey(m.Settings, f.paperKey); err != nil {
+		if _, err := paperKeyPath(m.Settings, f.paperKey); err != nil {
 			return err
 		}
 	}

@@ -19,7 +19,7 @@ func (a *app) restoreLost(ctx context.Context, m *machine.Machine, paths []strin
 	switch {
 	case len(paths) > 1:
 		return usagef("--lost takes at most one PATH")
-	case f.o.To == "-":
+	case f.options.To == "-":
 		return usagef("--lost needs a folder after --to")
 	}
 
@@ -27,7 +27,7 @@ func (a *app) restoreLost(ctx context.Context, m *machine.Machine, paths []strin
 	if err != nil {
 		return err
 	}
-	o := f.o
+	o := f.options
 	o.To = absolute(o.To)
 	if len(paths) == 1 {
 		o.Path = h.Resolve(ctx, absolute(paths[0]))

@@ -138,7 +138,7 @@ func (a *app) serveFUSE(ctx context.Context, own *history.History, dir string) (
 		EntryTimeout: &forever, AttrTimeout: &forever, NullPermissions: true,
 		OnAdd: func(ctx context.Context) {
 			for _, b := range backups {
-				root.addBackup(ctx, b.Snapshot, &entryNode{report: a.printError, e: b.repo.Top(b.Snapshot), snapshot: b.ID}, b.latest)
+				root.addBackup(ctx, b.Snapshot, &entryNode{report: a.printError, child: b.repo.Top(b.Snapshot), snapshot: b.ID}, b.latest)
 			}
 		},
 	}

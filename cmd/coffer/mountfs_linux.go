@@ -75,7 +75,7 @@ func (n *folderNode) addBackup(ctx context.Context, s *snapshot.Snapshot, top *e
 type entryNode struct {
 	fs.Inode
 	report   reporter
-	e        *snapshot.Child
+	child    *snapshot.Child
 	snapshot string
 }
 
@@ -85,10 +85,10 @@ var entryTypes = map[string]uint32{"file": syscall.S_IFREG, "dir": syscall.S_IFD
 // add adds n to a directory. The inode number of n never changes, and hard links have the same number.
 func (n *entryNode) add(ctx context.Context, parent *fs.Inode, out *fuse.EntryOut) *fs.Inode {
 	n.attr(&out.Attr)
-	stable := fs.StableAttr{Mode: entryTypes[n.e.Type], Ino: number(n.snapshot, parent.StableAttr().Ino, n.e.Name)}
-	if n.e.Links {
+	stable := fs.StableAttr{Mode: entryTypes[n.child.Type], Ino: number(n.snapshot, parent.StableAttr().Ino, n.child.Name)}
+	if n.child.Links {
 		// The content may differ for one inode.
-		stable.Ino = number(n.snapshot, n.e.Device, fmt.Sprint(n.e.Inode, n.e.Size, n.e.ModTime.UnixNano()))
+		stable.Ino = number(n.snapshot, n.child.Device, fmt.Sprint(n.child.Inode, n.child.Size, n.child.ModTime.UnixNano()))
 	}
 	return parent.NewInode(ctx, n, stable)
 }
@@ -101,7 +101,7 @@ func number(snapshot string, parent uint64, name string) uint64 {
 }
 
 func (n *entryNode) attr(out *fuse.Attr) {
-	e := &n.e.Entry
+	e := &n.child.Entry
 	out.Mode = entryTypes[e.Type] | e.Mode
 	out.Owner = fuse.Owner{Uid: e.UID, Gid: e.GID}
 	out.SetTimes(&e.ModTime, &e.ModTime, &e.ModTime)
@@ -115,7 +115,7 @@ func (n *entryNode) attr(out *fuse.Attr) {
 	switch e.Type {
 	case "file":
 		out.Size = uint64(e.Size)
-		out.Blocks = uint64(n.e.Stored()+511) / 512
+		out.Blocks = uint64(n.child.Stored()+511) / 512
 	case "symlink":
 		out.Size = uint64(len(e.Target))
 	case "chardev", "blockdev":
@@ -134,28 +134,30 @@ func (n *entryNode) Access(_ context.Context, mask uint32) syscall.Errno {
 	switch {
 	case mask&unix.W_OK != 0:
 		return syscall.EROFS
-	case mask&unix.X_OK != 0 && n.e.Type == "file" && n.e.Mode&0o111 == 0:
+	case mask&unix.X_OK != 0 && n.child.Type == "file" && n.child.Mode&0o111 == 0:
 		return syscall.EACCES
 	}
 	return 0
 }
 
-func (n *entryNode) Readlink(context.Context) ([]byte, syscall.Errno) { return []byte(n.e.Target), 0 }
+func (n *entryNode) Readlink(context.Context) ([]byte, syscall.Errno) {
+	return []byte(n.child.Target), 0
+}
 
 func (n *entryNode) Lookup(ctx context.Context, name string, out *fuse.EntryOut) (*fs.Inode, syscall.Errno) {
-	e, err := n.e.Child(ctx, name)
+	e, err := n.child.Child(ctx, name)
 	if errors.Is(err, report.ErrNotExist) {
 		return nil, syscall.ENOENT
 	}
 	if err != nil {
 		return nil, n.report.errno(err)
 	}
-	child := &entryNode{report: n.report, e: e, snapshot: n.snapshot}
+	child := &entryNode{report: n.report, child: e, snapshot: n.snapshot}
 	return child.add(ctx, &n.Inode, out), 0
 }
 
 func (n *entryNode) Readdir(ctx context.Context) (fs.DirStream, syscall.Errno) {
-	all, err := n.e.Children(ctx)
+	all, err := n.child.Children(ctx)
 	if err != nil {
 		return nil, n.report.errno(err)
 	}
@@ -167,7 +169,7 @@ func (n *entryNode) Readdir(ctx context.Context) (fs.DirStream, syscall.Errno) {
 }
 
 func (n *entryNode) Getxattr(_ context.Context, name string, dest []byte) (uint32, syscall.Errno) {
-	v, ok := n.e.Xattrs[name]
+	v, ok := n.child.Xattrs[name]
 	if !ok {
 		return 0, syscall.Errno(fuse.ENOATTR)
 	}
@@ -176,7 +178,7 @@ func (n *entryNode) Getxattr(_ context.Context, name string, dest []byte) (uint3
 
 func (n *entryNode) Listxattr(_ context.Context, dest []byte) (uint32, syscall.Errno) {
 	var all []byte
-	for _, name := range slices.Sorted(maps.Keys(n.e.Xattrs)) {
+	for _, name := range slices.Sorted(maps.Keys(n.child.Xattrs)) {
 		all = append(append(all, name...), 0)
 	}
 	return fill(dest, all)
@@ -194,7 +196,7 @@ func (n *entryNode) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint
 	if flags&syscall.O_ACCMODE != syscall.O_RDONLY {
 		return nil, 0, syscall.EROFS
 	}
-	f, err := n.e.Open(ctx)
+	f, err := n.child.Open(ctx)
 	if err != nil {
 		return nil, 0, n.report.errno(err)
 	}
@@ -205,11 +207,11 @@ func (n *entryNode) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint
 // fileHandle is an open file.
 type fileHandle struct {
 	report reporter
-	f      *snapshot.File
+	file   *snapshot.File
 }
 
 func (h *fileHandle) Read(ctx context.Context, dest []byte, off int64) (fuse.ReadResult, syscall.Errno) {
-	n, err := h.f.ReadAt(ctx, dest, off)
+	n, err := h.file.ReadAt(ctx, dest, off)
 	// The error of a broken connection may wrap io.EOF.
 	if err != nil && err != io.EOF {
 		return nil, h.report.errno(err)

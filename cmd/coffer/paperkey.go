@@ -24,7 +24,7 @@ func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
 // writePaperKey writes the paper key to a new file. An interrupted run may have written it already. Comments in the
 // file name the targets, so it counts as a page of the recovery sheet.
 func (a *app) writePaperKey(file string, settings *config.User, key seal.Key) error {
-	file, err := placeForKey(settings, file)
+	file, err := paperKeyPath(settings, file)
 	if err != nil {
 		return err
 	}
@@ -42,9 +42,9 @@ func (a *app) writePaperKey(file string, settings *config.User, key seal.Key) er
 	return sheet.RecordKey(settings.StateDir, sheet.KeyPage(key, settings.Targets))
 }
 
-// placeForKey returns the real path of a file for a paper key. It refuses a file that would be backed up,
+// paperKeyPath returns the real path of a file for a paper key. It refuses a file that would be backed up,
 // because everybody with an older key could read it there.
-func placeForKey(settings *config.User, file string) (string, error) {
+func paperKeyPath(settings *config.User, file string) (string, error) {
 	dir, name := filepath.Split(file)
 	dir, err := filepath.EvalSymlinks(dir + ".")
 	// Do not use filepath.Abs: after a symlink, ".." is not the parent in the path.

@@ -116,9 +116,9 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	if err := a.prepareEndpoint(ctx, m, listen, yes); err != nil {
 		return err
 	}
-	g := &m.Settings.S3
+	s3 := &m.Settings.S3
 	var first config.S3Key
-	if len(g.Keys) == 0 {
+	if len(s3.Keys) == 0 {
 		var err error
 		if first, err = a.saveAccessKey(m, first, newSecret()); err != nil {
 			return err
@@ -131,7 +131,7 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 		return err
 	}
 
-	details := describeEndpoint(g)
+	details := describeEndpoint(s3)
 	if first.AccessKey != "" {
 		details += fmt.Sprintf("\n  Give its new access key to S3 programs: %s", a.evalLine(first.AccessKey))
 	}
@@ -141,23 +141,23 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 	} else {
 		a.done("The S3 endpoint is on, at %s", details)
 	}
-	return a.answer(s3TurnedOn{Endpoint: g.URL(), Pending: stopped, AccessKey: first.AccessKey})
+	return a.answer(s3TurnedOn{Endpoint: s3.URL(), Pending: stopped, AccessKey: first.AccessKey})
 }
 
 // describeEndpoint returns the address of the endpoint, followed by lines about its target and who can reach it.
-func describeEndpoint(g *config.S3) string {
+func describeEndpoint(s3 *config.S3) string {
 	lines := []string{
-		g.URL() + ".",
-		fmt.Sprintf("It stores objects only at %q, and needs this target all the time.", g.Target) +
+		s3.URL() + ".",
+		fmt.Sprintf("It stores objects only at %q, and needs this target all the time.", s3.Target) +
 			" A test object has arrived there.",
 	}
-	if !g.Everywhere() {
+	if !s3.Everywhere() {
 		return strings.Join(append(lines, "For programs in containers: coffer s3 on --containers"), "\n  ")
 	}
 
 	const docker = "Docker needs: --add-host host.docker.internal:host-gateway"
-	lines = append(lines, fmt.Sprintf("In containers, it is %s. %s", urlInContainers(g), docker))
-	if g.TLSCert == "" && !g.AllowPlain {
+	lines = append(lines, fmt.Sprintf("In containers, it is %s. %s", urlInContainers(s3), docker))
+	if s3.TLSCert == "" && !s3.AllowPlain {
 		lines = append(lines, "It refuses other machines, because it has no certificate.")
 	}
 	return strings.Join(lines, "\n  ")
@@ -166,18 +166,18 @@ func describeEndpoint(g *config.S3) string {
 // prepareEndpoint writes the address of the endpoint to the settings and to m. listen may be empty. It changes nothing
 // unless the port is free, and the target has stored and returned a test object.
 func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
-	g := &m.Settings.S3
-	if err := g.Check(); err != nil && listen == "" {
+	s3 := &m.Settings.S3
+	if err := s3.Check(); err != nil && listen == "" {
 		return hint(err, "Correct it: coffer config edit")
 	}
 	next := *m.Settings
-	next.S3.Listen = cmp.Or(listen, g.Listen, config.DefaultS3Listen)
+	next.S3.Listen = cmp.Or(listen, s3.Listen, config.DefaultS3Listen)
 	if err := checkS3Settings(&next); err != nil {
 		return err
 	}
 
 	// The service itself may use the old port.
-	if portOf(next.S3.Listen) != portOf(g.Listen) && service.PortIsTaken(ctx, next.S3.Listen) {
+	if portOf(next.S3.Listen) != portOf(s3.Listen) && service.PortIsTaken(ctx, next.S3.Listen) {
 		err := usagef("another program uses %s", next.S3.Listen)
 		return hint(err, "Choose another port: coffer s3 on --listen 127.0.0.1:PORT")
 	}
@@ -199,8 +199,8 @@ func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen st
 		return err
 	}
 
-	g.Listen = next.S3.Listen
-	return config.SetS3Listen(a.configFile, g.Listen)
+	s3.Listen = next.S3.Listen
+	return config.SetS3Listen(a.configFile, s3.Listen)
 }
 
 // searchTimeout is how long a target may take to say whether it has objects of an S3 endpoint.
@@ -209,8 +209,8 @@ const searchTimeout = 30 * time.Second
 // findObjects chooses the target of an endpoint that is off, unless the settings name one. It prefers a target that an
 // endpoint has used, because the settings of a new machine may be from before "s3 on".
 func (a *app) findObjects(ctx context.Context, m *machine.Machine) error {
-	g := &m.Settings.S3
-	if g.Listen != "" || len(m.Targets()) == 1 {
+	s3 := &m.Settings.S3
+	if s3.Listen != "" || len(m.Targets()) == 1 {
 		return nil
 	}
 
@@ -230,10 +230,10 @@ func (a *app) findObjects(ctx context.Context, m *machine.Machine) error {
 		used, err := t.HadEndpoint(soon)
 		cancel()
 		if used {
-			g.Target = t.Name
+			s3.Target = t.Name
 			return m.SetEndpointTarget(t.Name)
 		}
-		if err != nil && t.Name != g.Target {
+		if err != nil && t.Name != s3.Target {
 			silent = append(silent, strconv.Quote(t.Name))
 		}
 	}
@@ -337,9 +337,9 @@ func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlag
 var errObjectsLost = errhint.Reword(errDamaged, "objects of the S3 endpoint are lost or damaged")
 
 func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
-	g := &m.Settings.S3
-	if !yes && len(g.Keys) > 0 {
-		if err := a.confirmS3Off(ctx, g); err != nil {
+	s3 := &m.Settings.S3
+	if !yes && len(s3.Keys) > 0 {
+		if err := a.confirmS3Off(ctx, s3); err != nil {
 			return err
 		}
 	}
@@ -347,7 +347,7 @@ func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
 	if err := config.SetS3Listen(a.configFile, ""); err != nil {
 		return err
 	}
-	for _, k := range g.Keys {
+	for _, k := range s3.Keys {
 		if err := a.removeSecret(k); err != nil {
 			return err
 		}
@@ -356,7 +356,7 @@ func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
 		return err
 	}
 
-	a.done("The S3 endpoint is off. Its objects stay at %q.", g.Target)
+	a.done("The S3 endpoint is off. Its objects stay at %q.", s3.Target)
 	for _, f := range m.Settings.Folders {
 		if f.Bucket != "" {
 			a.printText("  The backups of the bucket %q stay, too. To use it again: coffer s3 add %[1]s", f.Bucket)
@@ -366,9 +366,9 @@ func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
 }
 
 // confirmS3Off returns nil if the user wants to delete all access keys.
-func (a *app) confirmS3Off(ctx context.Context, g *config.S3) error {
+func (a *app) confirmS3Off(ctx context.Context, s3 *config.S3) error {
 	var names []string
-	for _, k := range g.Keys {
+	for _, k := range s3.Keys {
 		names = append(names, strconv.Quote(k.AccessKey))
 	}
 	keys := "the access key " + human.And(names)
@@ -407,12 +407,12 @@ func endpoint(ctx context.Context, u *config.User) (url string, serving bool) {
 }
 
 func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {
-	g := &m.Settings.S3
-	if len(g.Keys) == 0 {
+	s3 := &m.Settings.S3
+	if len(s3.Keys) == 0 {
 		return hint(errors.New("the S3 endpoint is off"), "coffer s3 on")
 	}
 	if id == "" {
-		id = g.Keys[0].AccessKey
+		id = s3.Keys[0].AccessKey
 	}
 
 	e, err := a.accessOf(ctx, m, id)
@@ -426,8 +426,8 @@ func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 
 // accessOf returns what a program needs to use the access key id. It warns if the service does not run.
 func (a *app) accessOf(ctx context.Context, m *machine.Machine, id string) (s3Access, error) {
-	g := &m.Settings.S3
-	k, err := findKey(g, id)
+	s3 := &m.Settings.S3
+	k, err := findKey(s3, id)
 	if err != nil {
 		return s3Access{}, err
 	}
@@ -440,15 +440,15 @@ func (a *app) accessOf(ctx context.Context, m *machine.Machine, id string) (s3Ac
 	if !serving {
 		a.note("! Nothing answers at %s yet. %s", url, startService())
 	}
-	return s3Access{Endpoint: url, Region: g.Region, AccessKey: k.AccessKey, SecretKey: secret}, nil
+	return s3Access{Endpoint: url, Region: s3.Region, AccessKey: k.AccessKey, SecretKey: secret}, nil
 }
 
-func findKey(g *config.S3, id string) (config.S3Key, error) {
-	i := slices.IndexFunc(g.Keys, func(k config.S3Key) bool { return k.AccessKey == id })
+func findKey(s3 *config.S3, id string) (config.S3Key, error) {
+	i := slices.IndexFunc(s3.Keys, func(k config.S3Key) bool { return k.AccessKey == id })
 	if i < 0 {
 		return config.S3Key{}, hint(usagef("there is no access key %q", id), "coffer s3 key list")
 	}
-	return g.Keys[i], nil
+	return s3.Keys[i], nil
 }
 
 // s3KeyAdded is the output of "s3 key add" with --json.

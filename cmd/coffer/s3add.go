@@ -49,23 +49,23 @@ func (a *app) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 		return err
 	}
 
-	g := &m.Settings.S3
+	s3 := &m.Settings.S3
 	var targets []string
 	for _, t := range m.Targets() {
 		targets = append(targets, strconv.Quote(t.Name))
 	}
-	a.done("The bucket %q is ready. Its objects are stored at %q.", name, g.Target)
+	a.done("The bucket %q is ready. Its objects are stored at %q.", name, s3.Target)
 	a.printText("  It is backed up to %s every few minutes.", human.And(targets))
 	if len(targets) == 1 {
-		a.note("! If %q is lost, the bucket and its backups are lost together.", g.Target)
+		a.note("! If %q is lost, the bucket and its backups are lost together.", s3.Target)
 		a.note("  Add another disk, bucket or server: coffer target add")
 	}
 
 	a.printText("\nSettings for your program:")
 	w := a.table()
 	fmt.Fprintf(w, "  Endpoint\t%s\n", access.Endpoint)
-	if g.Everywhere() {
-		fmt.Fprintf(w, "  in containers\t%s\n", urlInContainers(g))
+	if s3.Everywhere() {
+		fmt.Fprintf(w, "  in containers\t%s\n", urlInContainers(s3))
 	}
 	fmt.Fprintf(w, "  Region\t%s\n", access.Region)
 	fmt.Fprintf(w, "  Bucket\t%s\n", name)
@@ -77,7 +77,7 @@ func (a *app) s3Add(ctx context.Context, m *machine.Machine, name string) error 
 	}
 
 	a.note("\nIn a shell: %s", a.evalLine(name))
-	if !g.Everywhere() {
+	if !s3.Everywhere() {
 		a.note("For programs in containers: coffer s3 on --containers")
 	}
 	return a.answer(s3BucketAdded{s3Access: access, Bucket: name})
@@ -129,12 +129,12 @@ func bucketKey(name string) config.S3Key {
 
 // hasBucketKey reports whether the access key of a bucket exists. It returns an error if the name is not valid, or if a
 // key of this name has other rights.
-func hasBucketKey(g *config.S3, name string) (bool, error) {
+func hasBucketKey(s3 *config.S3, name string) (bool, error) {
 	if err := machine.CheckBucketName(name); err != nil {
 		return false, usageError{err}
 	}
 
-	k, missing := findKey(g, name)
+	k, missing := findKey(s3, name)
 	if missing != nil {
 		return false, nil
 	}
@@ -150,6 +150,6 @@ func backsUpBucket(u *config.User, name string) bool {
 }
 
 // urlInContainers returns the address at which containers on this machine reach the endpoint.
-func urlInContainers(g *config.S3) string {
-	return strings.Replace(g.URL(), "127.0.0.1", "host.docker.internal", 1)
+func urlInContainers(s3 *config.S3) string {
+	return strings.Replace(s3.URL(), "127.0.0.1", "host.docker.internal", 1)
 }

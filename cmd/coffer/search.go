@@ -103,7 +103,7 @@ func (a *app) openBackups(ctx context.Context, f *recoverFlags, s *search, found
 		}
 	}
 
-	settings := &config.User{Targets: slices.Clone(found.places)}
+	settings := &config.User{Targets: slices.Clone(found.targets)}
 	if !s.stolen.IsZero() {
 		if err := a.confirmAddresses(ctx, f, s, settings, found.noted); err != nil {
 			return err
@@ -114,7 +114,7 @@ func (a *app) openBackups(ctx context.Context, f *recoverFlags, s *search, found
 	}
 
 	for _, t := range s.Opened() {
-		if !t.SameAddress(found.places[0]) {
+		if !t.SameAddress(found.targets[0]) {
 			a.note("Found backups on %q, too.", t.Name)
 		}
 	}
@@ -235,9 +235,9 @@ func (a *app) askTheftTime(ctx context.Context, mistake error) (at time.Time, er
 
 // foundBackups is the result of [app.findBackups].
 type foundBackups struct {
-	places []config.Target
-	noted  []config.Target // the targets from the vault's metadata
-	keys   []seal.Key      // they open the first target
+	targets []config.Target
+	noted   []config.Target // the targets from the vault's metadata
+	keys    []seal.Key      // they open the first target
 }
 
 // findBackups returns all targets that it finds, and their keys.
@@ -246,36 +246,36 @@ type foundBackups struct {
 // a vault also returns the addresses.
 func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswer) (found foundBackups, err error) {
 	a.working("Looking for your backups")
-	named := cmp.Or(f.place, onDisk.place)
-	places, err := a.findTargets(ctx, f, named)
+	named := cmp.Or(f.foundTarget, onDisk.target)
+	targets, err := a.findTargets(ctx, f, named)
 	if err != nil {
 		return found, err
 	}
 
 	d := &getkey.Dialog{Typed: onDisk.typed}
-	onlyDisk := len(places) == 1 && f.password.card == "" && !onDisk.elsewhere
+	onlyDisk := len(targets) == 1 && f.password.card == "" && !onDisk.elsewhere
 	placeFirst := f.target != "" || named != nil || onlyDisk
 	var first config.Target
 	if placeFirst {
-		if first, d.Public, err = a.chooseBackups(ctx, f, places); err != nil {
+		if first, d.Public, err = a.chooseBackups(ctx, f, targets); err != nil {
 			return found, err
 		}
-		places = []config.Target{first}
+		targets = []config.Target{first}
 		d.Opens = func(key seal.Key) error {
 			_, err := a.lookAtNamed(ctx, first, key)
 			return err
 		}
 	} else {
-		d.Public = lookAtAll(ctx, places)
+		d.Public = lookAtAll(ctx, targets)
 	}
 
 	if found.keys, err = a.getKeys(ctx, f, d); err != nil {
 		return found, err
 	}
-	if found.noted, err = a.targetsOfMetadata(f, places); err != nil {
+	if found.noted, err = a.targetsOfMetadata(f, targets); err != nil {
 		return found, err
 	}
-	places = slices.Concat(places, found.noted)
+	targets = slices.Concat(targets, found.noted)
 
 	// A wrong key must fail before the next question. But the right password is not in vain if only the disk is wrong.
 	a.working("Looking for your backups")
@@ -284,21 +284,21 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 	}
 	mayLookOn := d.Got != nil && f.target == "" && f.asks
 	if !placeFirst || (err != nil && mayLookOn) {
-		first, _, err = a.chooseBackups(ctx, f, places, found.keys...)
+		first, _, err = a.chooseBackups(ctx, f, targets, found.keys...)
 	}
 	if err != nil {
 		return found, err
 	}
 
-	found.places = slices.Insert(slices.DeleteFunc(places, first.SameAddress), 0, first)
+	found.targets = slices.Insert(slices.DeleteFunc(targets, first.SameAddress), 0, first)
 	return found, nil
 }
 
 // lookAtAll returns the kits of all targets. It also returns their card, unless they have different ones, because a try
 // with the wrong card would count.
-func lookAtAll(ctx context.Context, places []config.Target) (public keyring.Public) {
+func lookAtAll(ctx context.Context, targets []config.Target) (public keyring.Public) {
 	codes := make(map[protocol.Code]bool)
-	for _, t := range places {
+	for _, t := range targets {
 		// A target that fails is no error, because there are other ways to the key.
 		found, _ := setup.Look(ctx, t)
 		public.Kits = append(public.Kits, found.Kits...)
@@ -352,7 +352,7 @@ func (a *app) findTargets(ctx context.Context, f *recoverFlags, named *config.Ta
 
 // chooseBackups returns the first target with backups. If there are keys, they must open it. If there is no such
 // target, it asks for another target.
-func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, places []config.Target, keys ...seal.Key) (
+func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, targets []config.Target, keys ...seal.Key) (
 	chosen config.Target, public keyring.Public, err error,
 ) {
 	accept := func(t config.Target) (err error) {
@@ -365,7 +365,7 @@ func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, places []confi
 	}
 
 	var failed error
-	for _, t := range places {
+	for _, t := range targets {
 		err := accept(t)
 		if err == nil {
 			return chosen, public, nil
@@ -384,18 +384,18 @@ func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, places []confi
 }
 
 // lookAtNamed is like [app.lookAt], but the error names the target.
-func (a *app) lookAtNamed(ctx context.Context, place config.Target, keys ...seal.Key) (keyring.Public, error) {
-	public, err := a.lookAt(ctx, place, keys...)
+func (a *app) lookAtNamed(ctx context.Context, target config.Target, keys ...seal.Key) (keyring.Public, error) {
+	public, err := a.lookAt(ctx, target, keys...)
 	if err != nil {
-		return public, fmt.Errorf("%s: %w", place.Name, err)
+		return public, fmt.Errorf("%s: %w", target.Name, err)
 	}
 	return public, nil
 }
 
 // lookAt calls [setup.Look] for a target.
-func (a *app) lookAt(ctx context.Context, place config.Target, keys ...seal.Key) (keyring.Public, error) {
+func (a *app) lookAt(ctx context.Context, target config.Target, keys ...seal.Key) (keyring.Public, error) {
 	// The files of the access key have relative paths.
-	whole, err := (&config.User{Targets: []config.Target{place}}).Completed(filepath.Dir(a.configFile))
+	whole, err := (&config.User{Targets: []config.Target{target}}).Completed(filepath.Dir(a.configFile))
 	if err != nil {
 		return keyring.Public{}, err
 	}

@@ -148,11 +148,11 @@ func (a *app) warnInSetup(f *setupFlags, found []machine.Finding) {
 // chooseFirstTarget sets the target and the key of the plan. It tests the target, so that nobody prints a sheet in vain.
 // If the target has backups, the user may recover them instead.
 func (a *app) chooseFirstTarget(ctx context.Context, f *setupFlags, plan *setupPlan) error {
-	place := f.target
+	location := f.target
 	asks := !f.yes && a.interactive()
 	for {
 		var taken bool
-		err := a.chooseTarget(ctx, place, f.yes, plan.need, func(t config.Target) error {
+		err := a.chooseTarget(ctx, location, f.yes, plan.need, func(t config.Target) error {
 			err := a.planTarget(ctx, plan, t, asks)
 			taken = errors.Is(err, machine.ErrOthersBackups)
 			if taken {
@@ -167,7 +167,7 @@ func (a *app) chooseFirstTarget(ctx context.Context, f *setupFlags, plan *setupP
 		if err := a.offerRecovery(ctx, plan.settings.Targets[0]); err != nil {
 			return err
 		}
-		place = ""
+		location = ""
 	}
 }
 
@@ -202,7 +202,7 @@ func (a *app) offerRecovery(ctx context.Context, t config.Target) error {
 		return err
 	}
 
-	return cmp.Or(a.recover(ctx, &recoverFlags{place: &t}), errRecovered)
+	return cmp.Or(a.recover(ctx, &recoverFlags{foundTarget: &t}), errRecovered)
 }
 
 // protectKey sets the ways to the key of the plan.
@@ -384,7 +384,7 @@ func (a *app) noteFullDiskAccess() {
 func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.User, key seal.Key) (ways []keyring.Method, err error) {
 	// Check the file before the user chooses a password.
 	if f.paperKey != "" {
-		if _, err := placeForKey(settings, f.paperKey); err != nil {
+		if _, err := paperKeyPath(settings, f.paperKey); err != nil {
 			return nil, err
 		}
 	}

@@ -121,8 +121,8 @@ func numberField(facts sheet.Page) ask.Field {
 func handwriting(words sheet.Text) string {
 	lines := []string{`Above them, write "coffer recovery sheet". Do not take a photo.`}
 	lines = append(lines, "Below them, write where your backups are:")
-	for _, place := range words.Targets {
-		lines = append(lines, human.Line(place.Text))
+	for _, target := range words.Targets {
+		lines = append(lines, human.Line(target.Text))
 	}
 	if slices.ContainsFunc(words.Targets, func(p sheet.TargetText) bool { return p.Online }) {
 		lines = append(lines, "Also note where you keep your login for the online storage.")

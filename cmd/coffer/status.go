@@ -154,9 +154,9 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 }
 
 // endpointLine describes the S3 endpoint. It returns "" if the endpoint is off.
-func (s *status) endpointLine(g *config.S3) string {
+func (s *status) endpointLine(s3 *config.S3) string {
 	switch {
-	case s.Service == nil && g.Listen != "":
+	case s.Service == nil && s3.Listen != "":
 		return "The S3 endpoint does not run."
 	case s.Service == nil || s.Service.EndpointHealth == nil:
 		return ""

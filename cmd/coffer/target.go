@@ -81,13 +81,13 @@ func (a *app) targetAddFlow(ctx context.Context) error {
 	return a.targetAdd(ctx, m, "", "", false, false)
 }
 
-func (a *app) targetAdd(ctx context.Context, m *machine.Machine, place, name string, history, programs bool) error {
+func (a *app) targetAdd(ctx context.Context, m *machine.Machine, location, name string, history, programs bool) error {
 	a.working("Measuring your files")
 	need := sizeOfFolders(ctx, m)
 	staleBefore := sheet.Check(m)
 
 	var t config.Target
-	err := a.chooseTarget(ctx, place, false, need, func(chosen config.Target) error {
+	err := a.chooseTarget(ctx, location, false, need, func(chosen config.Target) error {
 		t = chosen
 		t.Name = cmp.Or(name, t.Name)
 		m.UniqueName(&t)

@@ -21,9 +21,9 @@ import (
 // whereTo is the question for a new target.
 const whereTo = "Where should the backups go?"
 
-// chooseTarget calls accept with the target at place. If place is "", it asks until accept agrees, unless yes is set.
+// chooseTarget calls accept with the target at location. If location is "", it asks until accept agrees, unless yes is set.
 // need is the size of the files to back up.
-func (a *app) chooseTarget(ctx context.Context, place string, yes bool, need int64, accept acceptTarget) error {
+func (a *app) chooseTarget(ctx context.Context, location string, yes bool, need int64, accept acceptTarget) error {
 	use := func(t config.Target) error {
 		if err := machine.RefuseCloudFolder(t); err != nil {
 			return err
@@ -31,8 +31,8 @@ func (a *app) chooseTarget(ctx context.Context, place string, yes bool, need int
 		return accept(t)
 	}
 
-	if place != "" {
-		t, err := a.newTarget(ctx, place)
+	if location != "" {
+		t, err := a.newTarget(ctx, location)
 		if err != nil {
 			return err
 		}
@@ -57,14 +57,14 @@ func (a *app) chooseTarget(ctx context.Context, place string, yes bool, need int
 	})
 }
 
-// targetAt makes the settings of a target. place is a folder or an address.
-func targetAt(place string) (config.Target, error) {
-	path := place
-	if !strings.Contains(place, ":") {
-		path = absolute(place)
+// targetAt makes the settings of a target. location is a folder or an address.
+func targetAt(location string) (config.Target, error) {
+	path := location
+	if !strings.Contains(location, ":") {
+		path = absolute(location)
 	}
 	t, err := setup.NewTarget(path)
-	if errors.Is(err, setup.ErrMissing) && !filepath.IsAbs(place) && strings.Index(place, ".") > 0 {
+	if errors.Is(err, setup.ErrMissing) && !filepath.IsAbs(location) && strings.Index(location, ".") > 0 {
 		// The user may mean HOST/BUCKET.
 		err = hint(err, errhint.Of(err)+"\nAn address begins with https:// or sftp://.")
 	}
@@ -77,8 +77,8 @@ func isBucket(t config.Target) bool {
 }
 
 // newTarget makes the settings of a target, and tests a bucket's access key.
-func (a *app) newTarget(ctx context.Context, place string) (config.Target, error) {
-	t, err := targetAt(place)
+func (a *app) newTarget(ctx context.Context, location string) (config.Target, error) {
+	t, err := targetAt(location)
 	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
 	if err == nil && isBucket(t) && access != "" && os.Getenv("AWS_SESSION_TOKEN") == "" {
 		err = a.testKeys(ctx, &t, access, secret)
@@ -193,11 +193,11 @@ func (a *app) askTarget(ctx context.Context, question string, need int64, accept
 			return accept(t)
 		}
 
-		place, ok := strings.CutPrefix(answer[0], typedPrefix)
+		location, ok := strings.CutPrefix(answer[0], typedPrefix)
 		if !ok {
 			return nil
 		}
-		t, err := answeredTarget(place)
+		t, err := answeredTarget(location)
 		if err != nil {
 			return err
 		}
@@ -255,12 +255,12 @@ func (a *app) askAddress(ctx context.Context, p targetKind, accept acceptTarget)
 
 // answeredTarget is [targetAt] for the answer to a question. It refuses options for rclone, because they can start any
 // program, and a page must not do that.
-func answeredTarget(place string) (config.Target, error) {
-	if at, err := config.ParseURL(place); err == nil && at.HasOptions() {
+func answeredTarget(location string) (config.Target, error) {
+	if at, err := config.ParseURL(location); err == nil && at.HasOptions() {
 		err := errors.New("the address may only name an rclone remote, without options: rclone:NAME:PATH")
 		return config.Target{}, hint(err, "Give the remote a name first: rclone config")
 	}
-	return targetAt(place)
+	return targetAt(location)
 }
 
 // askKeys asks for the access key of the bucket t until it works, and accept agrees.
