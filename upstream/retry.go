@@ -129,7 +129,7 @@ func (p *RetryPolicy) Do(ctx context.Context, again func(error) bool, try func()
 	}
 }
 
-// recordAnswer notes that the backend has answered, if ctx belongs to a [LongTask] task.
+// recordAnswer notes that the backend has answered, if ctx belongs to a [LongTask].
 func (p *RetryPolicy) recordAnswer(ctx context.Context) {
 	answered, long := ctx.Value(longKey{}).(*sync.Map)
 	if long && ctx.Err() == nil {
@@ -137,7 +137,7 @@ func (p *RetryPolicy) recordAnswer(ctx context.Context) {
 	}
 }
 
-// waitsOutOutage reports whether ctx belongs to a [LongTask] task that still waits for the backend. The current request
+// waitsOutOutage reports whether ctx belongs to a [LongTask] that still waits for the backend. The current request
 // has been failing since firstFailure.
 func (p *RetryPolicy) waitsOutOutage(ctx context.Context, firstFailure time.Time) bool {
 	answered, long := ctx.Value(longKey{}).(*sync.Map)

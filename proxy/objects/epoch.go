@@ -22,7 +22,7 @@ var ErrEpoch = errors.New("another endpoint has used the storage meanwhile")
 // epochGuard finds out whether the epoch of a store has ended.
 type epochGuard struct {
 	ask    Epoch
-	fresh  time.Duration // termTime; shorter in tests
+	fresh  time.Duration // epochCheckInterval; shorter in tests
 	first  uint64        // see [Epoch]
 	number uint64        // of the epoch in which the store was opened
 	asked  atomic.Int64  // Unix nanoseconds: the monotonic clock stops while the machine sleeps

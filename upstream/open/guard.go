@@ -87,7 +87,7 @@ func (g *Guard) Do(ctx context.Context, fn func() error) error {
 
 // Guarded returns the results of fn, which accesses the folder of g. If the share stops answering, the error is
 // [upstream.ErrSilent]. Then fn may still run, so it must not use memory of the caller. If its late result is an
-// [io.Closer], Ask closes it.
+// [io.Closer], Guarded closes it.
 func Guarded[T any](ctx context.Context, g *Guard, fn func() (T, error)) (T, error) {
 	if !g.active() {
 		return fn()
