@@ -74,12 +74,12 @@ func TestInvitationNeedsCode(t *testing.T) {
 	membership := &Membership{Number: 1, Friends: []Friend{{Name: "Anna", Key: Public(anna)}}}
 	i := NewInvitation(anna, membership, "Ben", 1, keys)
 	if !keys.Match(i) {
-		t.Fatal("the keys does not open its invitation")
+		t.Fatal("the keys do not match their invitation")
 	}
 	i.Membership.Friends[0].Key = Public(mallory)
 	i.Signed = sign(mallory, i.signed())
 	if !i.Verify() || keys.Match(i) {
-		t.Error("the keys opens a false invitation")
+		t.Error("the keys match a false invitation")
 	}
 }
 

@@ -123,7 +123,7 @@ func readFull(r io.Reader, b []byte) error {
 	return err
 }
 
-// dropTornWrite removes an incomplete write at the end. If a later entry shows that the damaged bytes were synced, cut
+// dropTornWrite removes an incomplete write at the end. If a later entry shows that the damaged bytes were synced, it
 // returns an error, because removing them would lose guesses.
 func (f *entryFile) dropTornWrite() error {
 	info, err := f.handle.Stat()
