@@ -99,7 +99,7 @@ type content struct {
 	log     *tree.Entry // if not nil, the content belongs to this log of the database in slot
 	blocks  [][]chunk.ID
 	holes   []tree.Hole
-	noise   bool         // see [IsNoise]
+	noise   bool         // see [tree.IsNoise]
 	pending atomic.Int32 // chunks without id, plus one until the reader is done
 	valid   bool         // this attempt succeeded; the reader sets it before its call of ChunkDone
 }

@@ -19,7 +19,7 @@ type sparse interface {
 // osDir is a directory of the file system.
 type osDir struct{ *handle }
 
-type handle = osfs.Dir // a type alias, because osDir has a method tree.SourceDir
+type handle = osfs.Dir // a type alias, because osDir has a method Dir
 
 func (d osDir) Dir(name string) (tree.SourceDir, error) {
 	sub, err := d.handle.Dir(name)
