@@ -577,6 +577,10 @@ func (s *scanner) scanFile(n *dirNode, slot int, e *tree.Entry, old *tree.Entry)
 	n.busy[slot] = true
 	n.pending.Add(1)
 	n.users.Add(1)
+
+	// A reader may complete the file at once. If the scanner had not passed it by then, a checkpoint would have the old
+	// version of a database with its new logs.
+	n.advance(slot)
 	return s.sendTask(task{node: n, slot: slot, old: old, reread: same})
 }
 

@@ -124,3 +124,16 @@ func TestStatAhead(t *testing.T) {
 		t.Errorf("%+v", r.Report)
 	}
 }
+
+// A reader may complete a database before the scanner runs again. A checkpoint at this moment has the new logs, so it
+// must not take the database from the last backup.
+func TestFileIsReachedBeforeItIsRead(t *testing.T) {
+	tasks := make(chan task, 1)
+	s := &scanner{run: &run{ctx: t.Context()}, tasks: tasks}
+	n := &dirNode{run: s.run, entries: []tree.Entry{{Name: "db", Type: tree.File}}, busy: []bool{false}}
+
+	must(t, s.scanFile(n, 0, &n.entries[0], nil))
+	if len(tasks) != 1 || n.reached != 1 || !n.busy[0] {
+		t.Errorf("%d tasks, %d entries reached, busy %t", len(tasks), n.reached, n.busy[0])
+	}
+}
