@@ -41,12 +41,16 @@ an hour.`,
   coffer add --as /dumps/shop.sql --user postgres --schedule 02:30 -- pg_dump shop
   coffer add /srv/wiki --schedule 03:00 --before 'systemctl stop wiki' --after 'systemctl start wiki'`,
 		Args: cobra.ArbitraryArgs,
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error { return a.add(ctx, m, args, &f) }),
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.add(ctx, m, args, &f)
+		}),
 	}
 	fl := cmd.Flags()
 	fl.StringVar(&f.as, "as", "", "back up the output of a command as this `PATH`")
-	fl.StringArrayVar(&f.folder.Schedule, "schedule", nil, "back up at this `TIME` only, as 02:30 or 'Mon..Fri 20:15'; repeat for several")
-	fl.StringVar(&f.folder.Before, "before", "", "run this shell `COMMAND` first; the default of --schedule is then 03:00")
+	fl.StringArrayVar(&f.folder.Schedule, "schedule", nil,
+		"back up at this `TIME` only, as 02:30 or 'Mon..Fri 20:15'; repeat for several")
+	fl.StringVar(&f.folder.Before, "before", "",
+		"run this shell `COMMAND` first; the default of --schedule is then 03:00")
 	fl.StringVar(&f.folder.After, "after", "", "run this shell `COMMAND` afterwards")
 	fl.StringVar(&f.folder.User, "user", "", "run the commands as this `USER`; only for root")
 	fl.StringArrayVar(&f.folder.Exclude, "skip", nil, "leave out files that match this `PATTERN`; repeat for several")
@@ -192,7 +196,8 @@ func (a *app) remove(ctx context.Context, m *machine.Machine, args []string) err
 	}
 	for _, n := range losses {
 		if n.Source == f.Name {
-			a.note("! %s\n  coffer will not say this again. Get them back: coffer restore --lost %s", n.Text(), shellPath(f.Path))
+			a.note("! %s\n  coffer will not say this again. Get them back: coffer restore --lost %s",
+				n.Text(), shellPath(f.Path))
 		}
 	}
 

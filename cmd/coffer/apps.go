@@ -28,7 +28,9 @@ func (a *app) noteLoad(ctx context.Context, m *machine.Machine, h *history.Histo
 		}
 
 		// The command names the backup, because the service may save a dump of the new, empty server meanwhile.
-		a.note("! The %s server of %s needs the dump of %s. Start only %s, then:\n  %scoffer restore %s --at %s --to - | %[5]s%[8]s", s.Name, config.FolderName(s.Dir),
-			shownTime(v.Time), cmp.Or(s.Container, "the server"), apps.Sudo(), shellPath(f.Path), v.Backup.ID[:8], s.Load())
+		a.note("! The %s server of %s needs the dump of %s. Start only %s, then:\n"+
+			"  %scoffer restore %s --at %s --to - | %[5]s%[8]s",
+			s.Name, config.FolderName(s.Dir), shownTime(v.Time), cmp.Or(s.Container, "the server"),
+			apps.Sudo(), shellPath(f.Path), v.Backup.ID[:8], s.Load())
 	}
 }

@@ -175,7 +175,8 @@ func (a *app) askTakeOver(ctx context.Context, folder string) error {
 
 	_, err := a.question(ctx, ask.Question{
 		Title: "The backups belong to another user",
-		Text: "This often happens on a new computer. To open them, you must become the owner of " + what + ". Do not go " +
+		Text: "This often happens on a new computer. " +
+			"To open them, you must become the owner of " + what + ". Do not go " +
 			"on if another computer or person still makes backups to this disk, because these backups would stop.",
 		Choices: ask.Among(choices...),
 		Check: func(answer ask.Answer) error {
@@ -212,7 +213,8 @@ test -z "$3" || chown -h -- "$1" "$3"`
 // permission in a window of its own.
 func chownAsRoot(ctx context.Context, folder, top string) error {
 	owner := strconv.Itoa(os.Getuid())
-	cmd := exec.CommandContext(ctx, "pkexec", "--disable-internal-agent", "sh", "-c", chownScript, "sh", owner, folder, top)
+	cmd := exec.CommandContext(ctx, "pkexec", "--disable-internal-agent",
+		"sh", "-c", chownScript, "sh", owner, folder, top)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		reason, _, _ := bytes.Cut(out, []byte("\n"))
 		return fmt.Errorf("changing the owner of %s: %w. %s", folder, err, reason)

@@ -41,7 +41,9 @@ func (a *app) checkCommand() *cobra.Command {
 The service checks backups by itself, a part at a time. Exit status 16 means damage, and 3 means
 that a part was not checked, for example an unplugged disk.`,
 		Example: "  coffer check\n  coffer check --target Backup --repair",
-		RunE:    a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.check(ctx, m, &f) }),
+		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.check(ctx, m, &f)
+		}),
 	}
 
 	fl := cmd.Flags()
@@ -50,7 +52,8 @@ that a part was not checked, for example an unplugged disk.`,
 	fl.BoolVar(&f.repair, "repair", false, "repair what is damaged, with the help of your other targets")
 	fl.BoolVar(&f.giveUp, "give-up", false,
 		"with --repair: give up the files, backups and S3 objects that no target has, and foreign S3 files")
-	fl.BoolVar(&f.accept, "accept", false, "accept that backups are gone, for example after a disk was replaced or another machine deleted them")
+	fl.BoolVar(&f.accept, "accept", false,
+		"accept that backups are gone, for example after a disk was replaced or another machine deleted them")
 	return cmd
 }
 
@@ -155,7 +158,9 @@ func (a *app) awaitTurn(ctx context.Context, m *machine.Machine) (release func()
 	}
 }
 
-func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machine.Target, repo *machine.Repository, f *checkFlags) (c checked, err error) {
+func (a *app) checkRepository(
+	ctx context.Context, m *machine.Machine, t *machine.Target, repo *machine.Repository, f *checkFlags,
+) (c checked, err error) {
 	c.Target = repo.Name
 	if f.accept {
 		repo.Accept()
@@ -169,7 +174,12 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 	meter := a.meter(repo.Name)
 	if f.repair {
 		var repaired maintenance.RepairReport
-		repaired, err = repo.Repair(ctx, maintenance.RepairOptions{ReadData: !f.quick, GiveUp: f.giveUp, Others: m.Others(ctx, t), Progress: meter.update})
+		repaired, err = repo.Repair(ctx, maintenance.RepairOptions{
+			ReadData: !f.quick,
+			GiveUp:   f.giveUp,
+			Others:   m.Others(ctx, t),
+			Progress: meter.update,
+		})
 		c.Repaired = &repaired
 	}
 	var report maintenance.CheckReport
@@ -193,7 +203,8 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 	if len(report.Problems) == 0 {
 		a.printRepair(c.Repaired)
 		if repo.InUse || report.Snapshots > 0 {
-			a.done("%q is sound: %s, %s read.", repo.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
+			a.done("%q is sound: %s, %s read.",
+				repo.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
 		}
 		return c, nil
 	}
@@ -201,7 +212,9 @@ func (a *app) checkRepository(ctx context.Context, m *machine.Machine, t *machin
 	a.printDamage(report.Problems)
 	err = fmt.Errorf("%s: %w", repo.Name, errDamaged)
 	if f.repair && !f.giveUp {
-		err = hint(err, "To store again what your files still contain: coffer backup\nThen connect your other targets and repair again. To give up what no target has: coffer check --repair --give-up")
+		err = hint(err, "To store again what your files still contain: coffer backup\n"+
+			"Then connect your other targets and repair again. "+
+			"To give up what no target has: coffer check --repair --give-up")
 	}
 	return c, err
 }

@@ -39,11 +39,13 @@ func (a *app) watchSettings() func() {
 			return !bytes.Equal(before, after)
 		}
 	}
-	settings, comments := changed(file), changed(config.CommentsFile(file))
+	settings := changed(file)
+	comments := changed(config.CommentsFile(file))
 
 	return func() {
 		if comments() {
-			a.note("! coffer has rewritten the settings. Your comments are now in %s.", shellPath(config.CommentsFile(file)))
+			a.note("! coffer has rewritten the settings. Your comments are now in %s.",
+				shellPath(config.CommentsFile(file)))
 		} else if file != config.UsualFile() && settings() {
 			a.note("  Changed %s.", config.FolderName(file))
 		}

@@ -69,7 +69,8 @@ It refuses if one of the targets is empty then, because its disk may not be moun
 Without COFFER_TARGETS, it runs the service with the settings in the volume.`
 
 	var empty []string
-	cmd.Flags().StringArrayVar(&empty, "empty", nil, "confirm that this `TARGET` is lost or new, fill the volume, and exit")
+	cmd.Flags().StringArrayVar(&empty, "empty", nil,
+		"confirm that this `TARGET` is lost or new, fill the volume, and exit")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if len(empty) > 0 {
 			return a.confirmEmpty(cmd.Context(), empty)
@@ -147,15 +148,16 @@ func (a *app) confirmEmpty(ctx context.Context, locations []string) error {
 	return nil
 }
 
-// checkEmpty returns an error unless the user has confirmed all empty locations. A disk that is not mounted looks like a
-// lost one, and new objects would go to the disk below it.
+// checkEmpty returns an error unless the user has confirmed all empty locations. A disk that is not mounted looks
+// like a lost one, and new objects would go to the disk below it.
 func (c containerSettings) checkEmpty(empty []string) error {
 	if !slices.ContainsFunc(empty, func(location string) bool { return !slices.Contains(c.confirmed, location) }) {
 		return nil
 	}
 	err := fmt.Errorf("there is nothing at %s, although another target is in use", human.And(empty))
 	return hint(err, "Mount the disk, and start the container again.\n"+
-		"If it is lost or new: docker compose run --rm coffer coffer container --empty "+strings.Join(empty, " --empty "))
+		"If it is lost or new: docker compose run --rm coffer coffer container --empty "+
+		strings.Join(empty, " --empty "))
 }
 
 // awaitService waits until the service answers.
@@ -205,7 +207,8 @@ func (a *app) readContainerSettings() (c containerSettings, err error) {
 // secretVariable returns the value of a variable, or the content of the file that NAME_FILE names. It removes the
 // variable, so that the commands that the service runs do not get it.
 func (a *app) secretVariable(name string) (string, error) {
-	value, file := os.Getenv(name), os.Getenv(name+"_FILE")
+	value := os.Getenv(name)
+	file := os.Getenv(name + "_FILE")
 	if file == "" {
 		return value, os.Unsetenv(name)
 	}
@@ -357,7 +360,8 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 		}
 		all = append(all, t)
 
-		// A target that does not answer is an error. Otherwise, the container might begin again, and show an empty bucket.
+		// A target that does not answer is an error. Otherwise, the container might begin again, and show an empty
+		// bucket.
 		_, err = a.lookAt(ctx, t, c.key)
 		switch {
 		case err == nil:
@@ -386,7 +390,9 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 
 // recoverContainer gets the settings of a lost container back, with all its buckets and access keys. It sets up the
 // empty locations again that were its targets.
-func (a *app) recoverContainer(ctx context.Context, c containerSettings, targets []config.Target, empty []string) error {
+func (a *app) recoverContainer(
+	ctx context.Context, c containerSettings, targets []config.Target, empty []string,
+) error {
 	// Backups name targets, so the names of the locations need only differ.
 	for i := range targets {
 		targets[i].Name = fmt.Sprintf("%s %d", targets[i].Name, i+1)

@@ -31,8 +31,9 @@ changes, and the files that have disappeared. Exit status 3 means that a listed 
 saved, and 16 that damaged backups could not be searched.
 
 You can paste a path after "coffer restore", and a time, in quotes, after --at.`,
-		Example: "  coffer find cake\n  coffer find '*.md'\n  coffer find ~/Recipes/cake.md\n  coffer find ~/Recipes --at yesterday",
-		Args:    arguments(1, 1),
+		Example: "  coffer find cake\n  coffer find '*.md'\n  coffer find ~/Recipes/cake.md\n" +
+			"  coffer find ~/Recipes --at yesterday",
+		Args: arguments(1, 1),
 		RunE: a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.find(ctx, m, args[0], &f)
 		})),
@@ -127,7 +128,8 @@ func (a *app) findPath(ctx context.Context, h *history.History, path string, unt
 	}
 
 	if len(versions) > 1 && f.Host == "" && a.interactive() {
-		defer a.note("  To get an older version back: coffer restore %s --at %q%s", shellPath(path), shown[1], h.Flags())
+		defer a.note("  To get an older version back: coffer restore %s --at %q%s",
+			shellPath(path), shown[1], h.Flags())
 	}
 	return errors.Join(a.answer(answer), t.Flush(), unread)
 }
@@ -145,7 +147,8 @@ func (a *app) findWord(ctx context.Context, h *history.History, word string, unt
 		return errors.Join(a.printJSON(all), err)
 	}
 	if first := h.Backups[0].Time; len(all) == 0 && !until.IsZero() {
-		return hint(fmt.Errorf("no file is called %q in the backups up to %s", word, shownTime(until)), "The first backup is from "+shownTime(first)+".")
+		return hint(fmt.Errorf("no file is called %q in the backups up to %s", word, shownTime(until)),
+			"The first backup is from "+shownTime(first)+".")
 	}
 	if len(all) == 0 {
 		return hint(fmt.Errorf("no file is called %q in any backup", word), "See what is left out: coffer skip")
@@ -167,7 +170,9 @@ func (a *app) findWord(ctx context.Context, h *history.History, word string, unt
 const neverSaved = "never saved: it could not be read"
 
 // listFolder prints what a folder contained, and how it has changed.
-func (a *app) listFolder(ctx context.Context, h *history.History, path string, v history.Version, until time.Time) error {
+func (a *app) listFolder(
+	ctx context.Context, h *history.History, path string, v history.Version, until time.Time,
+) error {
 	entries, err := v.Repo().List(ctx, v.Backup, v.Inside)
 	if err != nil {
 		return err
@@ -214,7 +219,8 @@ func (a *app) printChanges(path string, changes []history.Changed, flags string)
 		if i == 0 {
 			fmt.Fprint(t, "\nChanges:\n")
 		}
-		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Printable(changeText(changes[i].Added, changes[i].Changed, changes[i].Deleted)))
+		text := changeText(changes[i].Added, changes[i].Changed, changes[i].Deleted)
+		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Printable(text))
 	}
 	if len(changes) > fewLines {
 		fmt.Fprintf(t, "  Earlier ones: coffer history %s%s\n", shellPath(path), flags)
@@ -239,7 +245,8 @@ func (a *app) printGone(path string, changes []history.Changed, flags string) {
 		}
 		if more := len(c.Gone) - len(names); more > 0 {
 			a.printText("  ... and %d more", more)
-			a.printText("  Put the whole folder back as it was %s: coffer restore %s --at %.8s%s", shownTime(c.Since), shellPath(path), c.Before, flags)
+			a.printText("  Put the whole folder back as it was %s: coffer restore %s --at %.8s%s",
+				shownTime(c.Since), shellPath(path), c.Before, flags)
 		} else {
 			a.printText("  Get back: coffer restore %s%s", strings.Join(names, " "), flags)
 		}

@@ -50,7 +50,9 @@ The service frees the space within three days. --now frees it at once, except on
 If a target is full, --now also names the backups whose deletion frees most.`,
 		Example: "  coffer forget --dry-run\n  coffer forget --now",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error { return a.forget(ctx, m, args, &f) }),
+		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.forget(ctx, m, args, &f)
+		}),
 	}
 	f.from.addFrom(cmd)
 	cmd.Flags().BoolVar(&f.free, "now", false, "free the space at once")
@@ -81,8 +83,11 @@ type forgotten struct {
 type costly struct {
 	Backups []history.Changed `json:"backups"` // oldest first
 	Bytes   int64             `json:"bytes"`
-	Pinned  bool              `json:"pinned"`  // a pin keeps one of them, because files were deleted or changed after it
-	Command string            `json:"command"` // deletes them
+
+	// a pin keeps one of them, because files were deleted or changed after it
+	Pinned bool `json:"pinned"`
+
+	Command string `json:"command"` // deletes them
 }
 
 func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *forgetFlags) error {
@@ -99,7 +104,8 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 	if f.undo && len(ids) == 0 {
 		targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(checkup.Deleted(t)) == 0 })
 		if len(targets) == 0 {
-			return hint(usagef("which backups?"), "Name them by the IDs with which you deleted them: coffer forget --undo ID")
+			return hint(usagef("which backups?"),
+				"Name them by the IDs with which you deleted them: coffer forget --undo ID")
 		}
 	}
 
@@ -132,13 +138,16 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 		return unknown
 	case !f.undo:
 		for _, name := range without {
-			a.note("! Nothing changed at %q: each target has its own IDs. List them: coffer history --json --target %s", name, human.ShellWord(name))
+			a.note("! Nothing changed at %q: each target has its own IDs. List them: coffer history --json --target %s",
+				name, human.ShellWord(name))
 		}
 	}
 	return errors.Join(a.answer(forgetResult{outcome: outcomeAfter(failed), Targets: all}), failed)
 }
 
-func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Target, ids []string, f *forgetFlags) (r forgotten, err error) {
+func (a *app) forgetAt(
+	ctx context.Context, m *machine.Machine, t *machine.Target, ids []string, f *forgetFlags,
+) (r forgotten, err error) {
 	repos, err := t.Writable(ctx)
 	if err != nil {
 		return r, err
@@ -172,13 +181,16 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 		}
 	}
 	if f.free && !f.dryRun {
-		if r.Freed, err = a.pruneNow(ctx, t, repos, r.Freed); err != nil {
+		freed, err := a.pruneNow(ctx, t, repos)
+		r.Freed += freed
+		if err != nil {
 			return r, err
 		}
 	}
 
 	if !f.oldKey || f.free {
-		a.printText("%s: %s %s, %s kept, %s freed.", t.Name, human.Count(len(r.Deleted), "backup"), verb, human.Count(r.Kept, "backup"), human.Size(r.Freed))
+		a.printText("%s: %s %s, %s kept, %s freed.",
+			t.Name, human.Count(len(r.Deleted), "backup"), verb, human.Count(r.Kept, "backup"), human.Size(r.Freed))
 	}
 	if f.free && len(ids) == 0 && t.Full() {
 		r.Costly, err = a.adviseDeletion(ctx, t, repos)
@@ -186,8 +198,9 @@ func (a *app) forgetAt(ctx context.Context, m *machine.Machine, t *machine.Targe
 	return r, err
 }
 
-// pruneNow frees the space of deleted backups in repos. It returns freed plus the bytes that it has removed.
-func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.Repository, freed int64) (int64, error) {
+// pruneNow frees the space of deleted backups in repos. It returns the freed bytes, also after an error.
+func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.Repository) (int64, error) {
+	var freed int64
 	for _, repo := range repos {
 		release, err := a.awaitTurn(ctx, t.Machine)
 		if err != nil {
@@ -227,7 +240,8 @@ func (a *app) adviseDeletion(ctx context.Context, t *machine.Target, repos []*ma
 
 	if len(costs) == 0 {
 		a.printText("%q was full at the last backup, and has no older backups that would free space.", t.Name)
-		a.printText("  If it is still full, leave files out with coffer skip, or add a larger target with coffer target add.")
+		a.printText("  If it is still full, leave files out with coffer skip, " +
+			"or add a larger target with coffer target add.")
 		return nil, nil
 	}
 
@@ -241,7 +255,11 @@ func (a *app) adviseDeletion(ctx context.Context, t *machine.Target, repos []*ma
 
 // printCost prints one choice of backups with the command that deletes them, and returns the same for JSON.
 func (a *app) printCost(t *machine.Target, cost machine.Cost) costly {
-	c := costly{Bytes: cost.Bytes, Pinned: cost.Pinned, Command: "coffer forget --now --target " + human.ShellWord(t.Name)}
+	c := costly{
+		Bytes:   cost.Bytes,
+		Pinned:  cost.Pinned,
+		Command: "coffer forget --now --target " + human.ShellWord(t.Name),
+	}
 	var names []string
 	for _, s := range cost.Backups {
 		c.Backups = append(c.Backups, history.Describe(s))
@@ -266,11 +284,14 @@ func (a *app) printCost(t *machine.Target, cost machine.Cost) costly {
 }
 
 // forgetIn deletes backups in one repository, or brings them back. It adds the result to r.
-func (a *app) forgetIn(ctx context.Context, m *machine.Machine, repo *machine.Repository, ids []string, f *forgetFlags, r *forgotten) error {
+func (a *app) forgetIn(
+	ctx context.Context, m *machine.Machine, repo *machine.Repository, ids []string, f *forgetFlags, r *forgotten,
+) error {
 	if f.undo {
 		back, err := repo.Unforget(ctx, ids)
 		if lost, _ := repo.Deleted(); len(ids) == 0 && len(lost) > 0 {
-			err = hint(errors.Join(fmt.Errorf("%s: %s cannot be brought back", repo.Name, human.Count(len(lost), "backup")), err), "To accept the loss: coffer check --quick --accept")
+			gone := fmt.Errorf("%s: %s cannot be brought back", repo.Name, human.Count(len(lost), "backup"))
+			err = hint(errors.Join(gone, err), "To accept the loss: coffer check --quick --accept")
 		}
 		if len(back) == 0 {
 			return err

@@ -46,10 +46,12 @@ without a code says where a server is now. In a script, write the line to standa
 			if _, err := os.Lstat(a.configFile); errors.Is(err, os.ErrNotExist) && a.interactive() {
 				return a.setup(cmd.Context(), new(setupFlags))
 			}
-			return a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.join(ctx, m, &f) })(cmd, args)
+			run := func(ctx context.Context, m *machine.Machine, _ []string) error { return a.join(ctx, m, &f) }
+			return a.on(run)(cmd, args)
 		},
 	}
-	join.Flags().BoolVar(&f.fresh, "new", false, "leave your vault for the one of this line, or begin a new one with your server")
+	join.Flags().BoolVar(&f.fresh, "new", false,
+		"leave your vault for the one of this line, or begin a new one with your server")
 	f.addFile(join)
 
 	listCmd := &cobra.Command{Use: "list", Short: "Show friends, servers, and what to do", RunE: show}
@@ -59,7 +61,9 @@ without a code says where a server is now. In a script, write the line to standa
 		Long: `Invite prints a line with which a person can use the servers. The line is no vote. If the
 person has a server and should become a friend, also run "coffer friends confirm NAME".`,
 		Args: arguments(1, 1),
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error { return a.invite(ctx, m, args[0]) }),
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.invite(ctx, m, args[0])
+		}),
 	}
 
 	confirm := &cobra.Command{
@@ -78,8 +82,9 @@ In a script, write the code to standard input.`,
 	remove := &cobra.Command{
 		Use:   "remove NAME",
 		Short: "Vote to remove a friend",
-		Long:  `Remove takes effect when more than half of the friends have run it. It also ends your lines for this name.`,
-		Args:  arguments(1, 1),
+		Long: `Remove takes effect when more than half of the friends have run it. ` +
+			`It also ends your lines for this name.`,
+		Args: arguments(1, 1),
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, args []string) error {
 			return a.removeFriend(ctx, m, args[0])
 		}),
@@ -213,8 +218,9 @@ func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (e
 // askLine asks for an invitation until it works. Then there is no way back, because an invitation works only once.
 func (a *app) askLine(ctx context.Context, v *client.Client, fresh bool) (j *client.Joined, err error) {
 	q := ask.Question{
-		Title:  "Enter your invitation",
-		Text:   "It is a line with an address and a code. The servers limit the wrong tries, so that a password is safe.",
+		Title: "Enter your invitation",
+		Text: "It is a line with an address and a code. " +
+			"The servers limit the wrong tries, so that a password is safe.",
 		Fields: []ask.Field{{Label: "Line from a friend, or from your own server", Kind: ask.Code, Check: required}},
 	}
 	q.Check = func(answer ask.Answer) (err error) {
@@ -262,11 +268,15 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 	j, err := v.Join(ctx, line, firstName(), fresh)
 	switch {
 	case is[*net.OpError](err):
-		return nil, hint(err, "Is the server on? If it is in another home, that router must forward TCP port "+linePort(line)+" to it.\nThen type the same line again.")
+		return nil, hint(err, "Is the server on? If it is in another home, "+
+			"that router must forward TCP port "+linePort(line)+" to it.\n"+
+			"Then type the same line again.")
 	case err != nil:
 		return nil, err
 	case j.Replaced:
-		a.done("This server replaces your old one.\n  If the old one still runs, destroy its keys there, because it never learns of a new password: sudo coffer-vault down")
+		a.done("This server replaces your old one.\n" +
+			"  If the old one still runs, destroy its keys there, because it never learns of a new password: " +
+			"sudo coffer-vault down")
 	case j.Password != nil:
 	case j.Own:
 		a.done("%s", checkup.Protection(j.Report))
@@ -313,7 +323,8 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 		if !a.interactive() {
 			return "", nil
 		}
-		a.note("First, forward TCP port %s in your router to your server. Tailscale or IPv6 also works.", protocol.DefaultPort)
+		a.note("First, forward TCP port %s in your router to your server. Tailscale or IPv6 also works.",
+			protocol.DefaultPort)
 		return a.ask(ctx, "How do friends reach your server? A name, or your router's public address: ")
 	})
 	if err != nil {
@@ -321,7 +332,8 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 	}
 
 	if i.Replaces {
-		a.printText("! %s is a friend already. With the votes of most friends, the user of this line takes this place.", i.Name)
+		a.printText("! %s is a friend already. With the votes of most friends, the user of this line takes this place.",
+			i.Name)
 	}
 	if i.EndsVote {
 		a.printText("! This line takes back your vote for %s. Confirm the code again when %[1]s has used it.", i.Name)
@@ -332,7 +344,8 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 
 	a.printText("Each server needs its own home and owner. " +
 		"Whoever has a card and most of the servers can try passwords without a limit.")
-	a.printText("Send %s this line, to a number or address that you know. It works once, until %s:\n    %s", i.Name, i.Expires.Format("2 January"), i.Access)
+	a.printText("Send %s this line, to a number or address that you know. It works once, until %s:\n    %s",
+		i.Name, i.Expires.Format("2 January"), i.Access)
 	return a.answer(invited{i.Name, i.Access.String(), i.Expires.UTC()})
 }
 
@@ -404,7 +417,8 @@ func candidateName(r *client.Report, name string) (string, error) {
 		err := fmt.Errorf("nobody has used your newest line for %s", line.Name)
 		return "", hint(err, line.Name+` must first type it into "coffer setup" or "coffer friends join".`)
 	case line.Users > 1:
-		return "", hint(fmt.Errorf("two people have used your line for %s", line.Name), checkup.InviteAgain(r, line.Name))
+		return "", hint(fmt.Errorf("two people have used your line for %s", line.Name),
+			checkup.InviteAgain(r, line.Name))
 	case !line.Server:
 		err := fmt.Errorf("%s has no server, and needs no vote without one", line.Name)
 		return "", hint(err, "With a server, "+line.Name+` types its line into "coffer friends join", and gets a code.`)

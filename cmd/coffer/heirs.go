@@ -40,10 +40,17 @@ func (a *app) heirsCommand() *cobra.Command {
 		Use: "replace", Short: "Make new sheets, and refuse the old ones",
 		Long: `Each disk refuses the old sheets after its next backup. Destroy at least two of them, because
 they still open an older copy of the disk. If you cannot, first type: coffer key replace`,
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.heirsMake(ctx, m, output) }),
+		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.heirsMake(ctx, m, output)
+		}),
 	}
 	cmd := group("heirs", "Print three sheets, so your family can open the backups",
-		&cobra.Command{Use: "try [NUMBER]", Short: "Check that a person still has the sheet", Args: arguments(0, 2), RunE: a.on(a.heirsTry)},
+		&cobra.Command{
+			Use:   "try [NUMBER]",
+			Short: "Check that a person still has the sheet",
+			Args:  arguments(0, 2),
+			RunE:  a.on(a.heirsTry),
+		},
 		printCommand, replace,
 		&cobra.Command{Use: "remove", Short: "Refuse all sheets", RunE: a.onToWrite(a.heirsRemove)})
 	cmd.Long = `Three people each get a sheet of paper. Any two sheets and a disk open your backups in any
@@ -85,10 +92,15 @@ func (a *app) heirsFlow(ctx context.Context) error {
 	if len(people) > 0 {
 		choices = append(choices, ask.Choice{Value: "print", Name: "Print a lost sheet again"})
 	}
-	choices = append(choices, ask.Choice{Value: "replace", Name: "Make new sheets", Detail: "The old sheets stop working"})
+	choices = append(choices, ask.Choice{
+		Value:  "replace",
+		Name:   "Make new sheets",
+		Detail: "The old sheets stop working",
+	})
 
 	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
-		chosen, err := a.pick(ctx, "Sheets for your family", "Any two of the three sheets open your backups.", choices...)
+		chosen, err := a.pick(ctx, "Sheets for your family",
+			"Any two of the three sheets open your backups.", choices...)
 		switch {
 		case err != nil:
 			return err
@@ -257,11 +269,14 @@ func (a *app) askHeirs(ctx context.Context, h *config.Heirs, disks []*machine.Ta
 
 // giveSheets opens the sheets of people for printing, or writes them into the folder output. Each sheet is a file of
 // its own, so that no printer puts two of them on one piece of paper.
-func (a *app) giveSheets(ctx context.Context, m *machine.Machine, named config.Heirs, way keyring.Method, people []int, output string) (err error) {
+func (a *app) giveSheets(
+	ctx context.Context, m *machine.Machine, named config.Heirs, way keyring.Method, people []int, output string,
+) (err error) {
 	key := m.Ring.Key()
 	switch {
 	case len(named.People) == 0:
-		return hint(usagef("the settings lack the names for the sheets"), "Fill in owner, people and place under [heirs]: coffer config edit")
+		return hint(usagef("the settings lack the names for the sheets"),
+			"Fill in owner, people and place under [heirs]: coffer config edit")
 	case output == "" && !a.interactive():
 		return usagef("missing --output DIR")
 	}
@@ -298,7 +313,9 @@ func (a *app) giveSheets(ctx context.Context, m *machine.Machine, named config.H
 		}
 		return nil
 	}
-	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error { return a.printSheets(ctx, m, files, number) }})
+	return ask.Steps(ctx, ask.Step{
+		Run: func(ctx context.Context) error { return a.printSheets(ctx, m, files, number) },
+	})
 }
 
 // printSheets lets the user print the sheets and type number from the paper, or save the sheets in a folder.
@@ -347,7 +364,8 @@ func (a *app) writeSheets(m *machine.Machine, dir string, files []ask.Paper) err
 			top = d.Path
 		}
 		if _, inside := config.Within(top, dir); inside && err == nil && t.Dir() != "" {
-			return hint(usagef("the sheets must not be on %q, because they open it", t.Name), "Choose another folder, for example on a USB stick.")
+			return hint(usagef("the sheets must not be on %q, because they open it", t.Name),
+				"Choose another folder, for example on a USB stick.")
 		}
 	}
 	for _, f := range files {
@@ -377,7 +395,8 @@ func (a *app) heirsPrint(ctx context.Context, m *machine.Machine, name string, a
 		}
 	}
 	if people == nil {
-		return hint(usagef("whose sheet?"), fmt.Sprintf("Name one of %s, or the number of a sheet, or use --all.", human.And(names)))
+		return hint(usagef("whose sheet?"),
+			fmt.Sprintf("Name one of %s, or the number of a sheet, or use --all.", human.And(names)))
 	}
 
 	if err := a.giveSheets(ctx, m, m.Settings.Heirs, way, people, output); err != nil {
@@ -397,7 +416,8 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 			return err
 		}
 		if s[0] != kit.Sheet(key, s.Person())[0] {
-			return hint(errors.New("this is not one of the current sheets"), "Ask for the number again. To print the right sheet: coffer heirs print NAME")
+			return hint(errors.New("this is not one of the current sheets"),
+				"Ask for the number again. To print the right sheet: coffer heirs print NAME")
 		}
 		whose := fmt.Sprint("sheet ", s.Person())
 		if names := m.Settings.Heirs.Names(); len(names) > 0 {
@@ -431,7 +451,8 @@ func (a *app) heirsRemove(ctx context.Context, m *machine.Machine, _ []string) e
 			return err
 		}
 	}
-	const removed = "The sheets are removed. Destroy at least two of them, because they still open an older copy of a disk.\n" +
+	const removed = "The sheets are removed. " +
+		"Destroy at least two of them, because they still open an older copy of a disk.\n" +
 		"  If you cannot: coffer key replace"
 	return a.heirsChanged(ctx, m, removed)
 }

@@ -61,7 +61,8 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	}
 	err = errors.Join(a.answer(all), t.Flush(), h.Problem)
 	for _, s := range h.Doubtful {
-		a.note("! A backup of %s from %s has an older key, and is left out. If it is yours: coffer restore %s --at %.8s%s",
+		a.note("! A backup of %s from %s has an older key, and is left out. "+
+			"If it is yours: coffer restore %s --at %.8s%s",
 			s.Source, shownTime(s.Time), human.ShellWord(s.Source), s.ID, h.Flags())
 	}
 	for _, name := range h.Fuller() {
@@ -79,7 +80,8 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	for _, name := range h.Hosts {
 		if f.Host == "" && strings.HasPrefix(name, h.Host+" ") {
 			// This is another machine, or this one before it lost its state folder.
-			a.note("  There are more backups of %s: coffer history%s --from %s", h.Host, h.Flags(), human.ShellWord(name))
+			a.note("  There are more backups of %s: coffer history%s --from %s",
+				h.Host, h.Flags(), human.ShellWord(name))
 		}
 	}
 	return err
@@ -116,7 +118,8 @@ func changeText(added, changed, deleted []string) string {
 		switch n := len(kind.names); {
 		case n == 0:
 		case n > most:
-			parts = append(parts, fmt.Sprintf("%s %s and %d more", kind.verb, strings.Join(kind.names[:most-1], ", "), n-most+1))
+			first := strings.Join(kind.names[:most-1], ", ")
+			parts = append(parts, fmt.Sprintf("%s %s and %d more", kind.verb, first, n-most+1))
 		default:
 			parts = append(parts, kind.verb+" "+strings.Join(kind.names, ", "))
 		}

@@ -32,8 +32,9 @@ copies coffer backups that have another key. The originals do not change.
 
 PLACE is a folder or https://HOST/BUCKET, with --paper-key also sftp://HOST/PATH or
 rclone:REMOTE:PATH. If an import is interrupted, run it again to continue.`,
-		Example: "  coffer import /mnt/restic --password-file restic.password\n  coffer import /mnt/old --paper-key old.key",
-		Args:    arguments(1, 1),
+		Example: "  coffer import /mnt/restic --password-file restic.password\n" +
+			"  coffer import /mnt/old --paper-key old.key",
+		Args: arguments(1, 1),
 		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
 			if paperKey != "" {
 				return a.importCoffer(ctx, m, args[0], paperKey, forgotten)
@@ -42,9 +43,11 @@ rclone:REMOTE:PATH. If an import is interrupted, run it again to continue.`,
 		}),
 	}
 	f := cmd.Flags()
-	f.StringVar(&passwordFile, "password-file", "", "read the repository's password from this `FILE`; - is standard input")
+	f.StringVar(&passwordFile, "password-file", "",
+		"read the repository's password from this `FILE`; - is standard input")
 	f.StringVar(&paperKey, "paper-key", "", "import coffer's backups with the paper key in this `FILE`")
-	f.BoolVar(&forgotten, "forgotten", false, "with --paper-key: also copy deleted backups whose data is still there, for example after a theft")
+	f.BoolVar(&forgotten, "forgotten", false,
+		"with --paper-key: also copy deleted backups whose data is still there, for example after a theft")
 	return cmd
 }
 
@@ -69,7 +72,9 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, location, pa
 }
 
 // importTo runs an import for each target. A target that cannot be opened does not stop the others.
-func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (backup.ImportReport, error)) error {
+func (a *app) importTo(
+	ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (backup.ImportReport, error),
+) error {
 	var failed error
 	for _, t := range m.Targets() {
 		repo, err := t.OpenNewest(ctx)
@@ -85,7 +90,8 @@ func (a *app) importTo(ctx context.Context, m *machine.Machine, run func(*backup
 			return errors.Join(failed, err)
 		}
 
-		imported := fmt.Sprintf("Imported %s to %q; %d were there already.", human.Count(len(r.Snapshots), "backup"), t.Name, r.Present)
+		imported := fmt.Sprintf("Imported %s to %q; %d were there already.",
+			human.Count(len(r.Snapshots), "backup"), t.Name, r.Present)
 		failed = errors.Join(failed, a.conclude(imported, imported, copyGaps(r)))
 		a.noteOthers(repo, r.Snapshots)
 	}
@@ -142,7 +148,8 @@ func (a *app) importRestic(ctx context.Context, m *machine.Machine, location, pa
 
 func resticFiles(ctx context.Context, location string) (restic.Files, error) {
 	if strings.HasPrefix(location, "sftp:") || strings.HasPrefix(location, "rclone:") {
-		return nil, hint(usagef("a restic repository must be in a folder or a bucket"), `Mount it as a folder first, with "sshfs" or "rclone mount".`)
+		return nil, hint(usagef("a restic repository must be in a folder or a bucket"),
+			`Mount it as a folder first, with "sshfs" or "rclone mount".`)
 	}
 	if !strings.Contains(location, "://") {
 		return restic.Folder(absolute(location))

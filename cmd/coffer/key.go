@@ -46,7 +46,8 @@ The flags give only the key. For the card without questions, use "coffer passwor
 	try.Flags().StringVar(&file, "paper-key", "", "read the paper key from this `FILE`; - is standard input")
 	list := a.on(func(_ context.Context, m *machine.Machine, _ []string) error { return a.keyList(m) })
 	cmd := group("key", "Print, try or replace the paper key; list everything that opens the backups",
-		&cobra.Command{Use: "list", Short: "List everything that opens the backups", RunE: list}, printCommand, try, a.keyReplaceCommand())
+		&cobra.Command{Use: "list", Short: "List everything that opens the backups", RunE: list},
+		printCommand, try, a.keyReplaceCommand())
 	cmd.RunE = list
 	return cmd
 }
@@ -194,7 +195,11 @@ type wayIn struct {
 }
 
 func (a *app) keyList(m *machine.Machine) error {
-	names := map[string]string{keyring.MethodPaper: "paper key", keyring.MethodPassword: "password", keyring.MethodHeirs: "sheets for your family"}
+	names := map[string]string{
+		keyring.MethodPaper:    "paper key",
+		keyring.MethodPassword: "password",
+		keyring.MethodHeirs:    "sheets for your family",
+	}
 	all := []wayIn{}
 	t := a.table()
 	for _, way := range m.Ring.Profile().Ways() {

@@ -43,7 +43,9 @@ A disk without room for a second backup keeps the old key. So does the S3 endpoi
 		Example: `  coffer key replace
   coffer key replace --paper-key /media/anna/Stick/new.key
   coffer key replace --password-file new.password`,
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.keyReplace(ctx, m, &f) }),
+		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.keyReplace(ctx, m, &f)
+		}),
 	}
 	cmd.Flags().StringVar(&f.paperKey, "paper-key", "", "write the new paper key to this new `FILE`")
 	f.password.addFile(cmd)
@@ -62,10 +64,12 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 	asks := f.paperKey == "" && f.password.file == ""
 	switch {
 	case asks && !a.interactive():
-		return hint(usagef("what should open the backups if this machine is lost?"), "coffer key replace --paper-key FILE")
+		return hint(usagef("what should open the backups if this machine is lost?"),
+			"coffer key replace --paper-key FILE")
 	case f.paperKey != "" && a.hasPaperKey(f.paperKey, m.Ring.Key()):
 		// An earlier run was interrupted after the switch.
-		err := a.spreadKey(ctx, m, f.paperKey+" contains the key that is in use. For another new key, choose a new file.")
+		err := a.spreadKey(ctx, m,
+			f.paperKey+" contains the key that is in use. For another new key, choose a new file.")
 		err = errors.Join(err, a.applied(ctx, m.Settings))
 		return errors.Join(err, a.answer(keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}))
 	case f.paperKey != "":
@@ -76,7 +80,8 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 
 	a.explainNewKey(ctx, m)
 	if asks {
-		a.printText("Did someone only see your paper key? He also needs one of your disks, or access to your storage.\n  If he has neither, keep the key.")
+		a.printText("Did someone only see your paper key? " +
+			"He also needs one of your disks, or access to your storage.\n  If he has neither, keep the key.")
 		if m.Ring.Profile().Has(keyring.MethodPassword) {
 			a.printText("  But with it, he could also act as you among the friends who protect your password.\n" +
 				"  This only ends when most of them have invited your new key, and confirmed its code.")
@@ -123,9 +128,12 @@ func (a *app) explainNewKey(ctx context.Context, m *machine.Machine) {
 		}
 		switch t.Kind() {
 		case "server":
-			a.printText("! Was a machine stolen? First end its access to %q. Otherwise, the thief can delete your backups.", t.Name)
+			a.printText("! Was a machine stolen? First end its access to %q. "+
+				"Otherwise, the thief can delete your backups.", t.Name)
 		case "bucket":
-			a.printText("! Was a machine stolen? First delete the access keys of %q at your provider.\n  Enter new ones only after the new key is ready, or the thief may get them: coffer target edit %s", t.Name, human.ShellWord(t.Name))
+			a.printText("! Was a machine stolen? First delete the access keys of %q at your provider.\n"+
+				"  Enter new ones only after the new key is ready, or the thief may get them: coffer target edit %s",
+				t.Name, human.ShellWord(t.Name))
 		default:
 			if room, err := t.HasRoom(ctx, size); err == nil && !room {
 				a.printText("! %q has no room, and keeps the old key.", t.Name)
@@ -204,7 +212,9 @@ func (a *app) spreadKey(ctx context.Context, m *machine.Machine, done string) er
 
 // keepNextKey prints the new key or protects it with a password, as the flags say. Without flags, it does what the user
 // has chosen for the old key.
-func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machine, next seal.Key) (ways []keyring.Method, err error) {
+func (a *app) keepNextKey(
+	ctx context.Context, f *replaceFlags, m *machine.Machine, next seal.Key,
+) (ways []keyring.Method, err error) {
 	asks := f.paperKey == "" && f.password.file == ""
 	before := m.Ring.Profile()
 	own := m.Ring.State().Own
@@ -230,7 +240,8 @@ func (a *app) keepNextKey(ctx context.Context, f *replaceFlags, m *machine.Machi
 			a.printText("! %s opens everything. Move it off this machine.", f.paperKey)
 		}
 	case asks && (before.Has(keyring.MethodPaper) || len(ways) == 0):
-		a.printText("Keep no file or photo of the new paper on this machine. It could end up in a backup with the old key.")
+		a.printText("Keep no file or photo of the new paper on this machine. " +
+			"It could end up in a backup with the old key.")
 		_, err = a.giveKeyPage(ctx, m.Settings, next)
 	default:
 		return ways, nil
@@ -244,16 +255,19 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 	switch {
 	case errors.Is(err, keyring.ErrNotSetUp):
 		return hint(errors.New("this machine has its settings, but its key is lost"),
-			fmt.Sprintf("Begin again. Your files stay as they are:\nmv %s %[1]s.old; coffer recover --no-files", shellPath(a.configFile)))
+			fmt.Sprintf("Begin again. Your files stay as they are:\nmv %s %[1]s.old; coffer recover --no-files",
+				shellPath(a.configFile)))
 	case err != nil:
 		return err
 	case f.rewind != "":
-		return hint(usagef("--rewind is for a new machine, and this one is set up"), "To get older files back: coffer restore PATH --at TIME")
+		return hint(usagef("--rewind is for a new machine, and this one is set up"),
+			"To get older files back: coffer restore PATH --at TIME")
 	case !f.hasKey() && !m.Ring.State().Outdated() && len(m.Ring.State().Next) > 0 && f.asks:
 		return a.finishNewKey(ctx, m)
 	case !f.hasKey() && !m.Ring.State().Outdated():
 		return hint(errors.New("this machine is set up, and has its key"),
-			"To get files back: coffer restore PATH\nTo type the paper key of another machine: coffer recover --paper-key -")
+			"To get files back: coffer restore PATH\n"+
+				"To type the paper key of another machine: coffer recover --paper-key -")
 	}
 
 	key, p, err := a.askOtherKey(ctx, f, m)
@@ -261,7 +275,9 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 		return err
 	}
 	if !m.Ring.Profile().Describes(key) {
-		a.done("This machine can also read the backups%s. It keeps its own key.\n  To give both machines the same key: coffer key replace, and then coffer recover on the other one.", p.Of())
+		a.done("This machine can also read the backups%s. It keeps its own key.\n"+
+			"  To give both machines the same key: coffer key replace, and then coffer recover on the other one.",
+			p.Of())
 		return a.applied(ctx, m.Settings)
 	}
 
@@ -323,7 +339,8 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 		a.printText("%s with an old key would be deleted from %q.", count, t.Name)
 	default:
 		if !f.yes {
-			question := fmt.Sprintf("Delete %s with an old key from %q? Their older versions and deleted files are lost.", count, t.Name)
+			question := fmt.Sprintf("Delete %s with an old key from %q? "+
+				"Their older versions and deleted files are lost.", count, t.Name)
 			if sure, err := a.sure(ctx, question); err != nil || !sure {
 				return r, err
 			}
@@ -342,11 +359,14 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 	for host, n := range old.Only {
 		r.Kept += n
 		if !t.HasNewestKey() {
-			a.printText("○ Kept: %s of %q, because %q does not have the new key yet.", human.Count(n, "backup"), host, t.Name)
+			a.printText("○ Kept: %s of %q, because %q does not have the new key yet.",
+				human.Count(n, "backup"), host, t.Name)
 			continue
 		}
-		a.printText("○ Kept on %q: %s of %q, which has not saved these folders with the new key.", t.Name, human.Count(n, "backup"), host)
-		a.printText("  If that machine is gone, and you have its files back: coffer forget --old-key --from %s", human.ShellWord(host))
+		a.printText("○ Kept on %q: %s of %q, which has not saved these folders with the new key.",
+			t.Name, human.Count(n, "backup"), host)
+		a.printText("  If that machine is gone, and you have its files back: coffer forget --old-key --from %s",
+			human.ShellWord(host))
 	}
 
 	r.Kept += old.Named

@@ -38,7 +38,8 @@ func (a *app) restoreLost(ctx context.Context, m *machine.Machine, paths []strin
 	r, err := h.RestoreLost(ctx, o)
 	meter.stop()
 	if errors.Is(err, history.ErrNoLoss) {
-		return hint(err, "To get a deleted file or folder back: coffer restore PATH\nTo see what has disappeared from a folder: coffer find PATH")
+		return hint(err, "To get a deleted file or folder back: coffer restore PATH\n"+
+			"To see what has disappeared from a folder: coffer find PATH")
 	}
 	if err != nil {
 		return err

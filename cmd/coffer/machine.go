@@ -40,7 +40,8 @@ func (a *app) openToWrite() (*machine.Machine, error) {
 		return nil, err
 	}
 	if who := otherOwner(m.Settings.StateDir); who != "" {
-		return nil, hint(fmt.Errorf("these backups belong to %s, who could not read what root writes", who), "sudo -Hu "+who+" coffer ...")
+		return nil, hint(fmt.Errorf("these backups belong to %s, who could not read what root writes", who),
+			"sudo -Hu "+who+" coffer ...")
 	}
 	return m, nil
 }
@@ -64,7 +65,8 @@ func usersWithBackups() (names []string) {
 		homes = slices.Insert(homes, 0, caller.HomeDir)
 	}
 	for _, home := range homes {
-		if who := otherOwner(filepath.Join(home, ".config/coffer/coffer.toml")); who != "" && !slices.Contains(names, who) {
+		who := otherOwner(filepath.Join(home, ".config/coffer/coffer.toml"))
+		if who != "" && !slices.Contains(names, who) {
 			names = append(names, who)
 		}
 	}
@@ -100,7 +102,8 @@ type fromFlags struct {
 }
 
 func (f *fromFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.at, "at", "", "use the last backup up to `TIME`: yesterday, 18:40, \"2 days ago\", 2026-12-03, or an ID from \"coffer history --json\"")
+	cmd.Flags().StringVar(&f.at, "at", "", "use the last backup up to `TIME`: "+
+		"yesterday, 18:40, \"2 days ago\", 2026-12-03, or an ID from \"coffer history --json\"")
 	f.addFrom(cmd)
 
 	check := cmd.Args
@@ -112,7 +115,8 @@ func (f *fromFlags) add(cmd *cobra.Command) {
 			}
 			whole := f.at + " " + arg
 			if _, err := human.ParseUntil(whole, time.Now()); err == nil {
-				return hint(usagef("%q is not a part of the time", arg), fmt.Sprintf("Put the time in quotes: --at %q", whole))
+				return hint(usagef("%q is not a part of the time", arg),
+					fmt.Sprintf("Put the time in quotes: --at %q", whole))
 			}
 		}
 		return check(cmd, args)
@@ -129,7 +133,8 @@ var backupID = regexp.MustCompile(`^[0-9a-f]{8,32}$`)
 // until parses --at. The zero time means now.
 func (f *fromFlags) until() (time.Time, error) {
 	if backupID.MatchString(f.at) {
-		f.Until, f.at = f.at, ""
+		f.Until = f.at
+		f.at = ""
 	}
 	if f.at == "" {
 		return time.Time{}, nil
@@ -213,7 +218,8 @@ func explainAway(m *machine.Machine, target string, err error) error {
 		}
 		names = append(names, strconv.Quote(t.Name))
 	}
-	return errhint.Reword(disk.ErrAway, "the backups are on "+strings.Join(names, " and ")+", "+disk.Absence(disk.AnyLocked()))
+	return errhint.Reword(disk.ErrAway,
+		"the backups are on "+strings.Join(names, " and ")+", "+disk.Absence(disk.AnyLocked()))
 }
 
 // absolute makes a path from the command line absolute. An empty path stays empty.
@@ -244,7 +250,8 @@ func (a *app) applied(ctx context.Context, u *config.User) error {
 	case errors.Is(err, service.ErrNotRunning):
 		return nil
 	case err != nil:
-		return hint(fmt.Errorf("the settings are saved, but the service did not read them: %w", err), service.Command("restart"))
+		return hint(fmt.Errorf("the settings are saved, but the service did not read them: %w", err),
+			service.Command("restart"))
 	case now.Error != "":
 		return hint(fmt.Errorf("the service still uses the old settings: %s", now.Error), "coffer config test")
 	case len(now.Restart) > 0:

@@ -63,14 +63,16 @@ func prepareMount(dir string) error {
 	entries, err := os.ReadDir(dir)
 	switch {
 	case err != nil:
-		return hint(fmt.Errorf("mounting: %w", err), "If an old mount is left there, remove it: fusermount3 -uz "+shellPath(dir))
+		return hint(fmt.Errorf("mounting: %w", err),
+			"If an old mount is left there, remove it: fusermount3 -uz "+shellPath(dir))
 	case len(entries) > 0:
 		return hint(usagef("%s is not empty", dir), "Choose an empty folder, because a mount hides the files below it.")
 	}
 
 	f, err := os.OpenFile("/dev/fuse", os.O_RDWR, 0)
 	if err != nil {
-		return hint(fmt.Errorf("this system cannot mount: %w", err), `Run "sudo modprobe fuse"; a container needs the device /dev/fuse. "coffer restore" works without it`)
+		return hint(fmt.Errorf("this system cannot mount: %w", err),
+			`Run "sudo modprobe fuse"; a container needs the device /dev/fuse. "coffer restore" works without it`)
 	}
 	defer f.Close()
 	if _, err := exec.LookPath("fusermount3"); err != nil && os.Geteuid() != 0 {
@@ -127,8 +129,10 @@ func (a *app) serveFUSE(ctx context.Context, own *history.History, dir string) (
 		return nil, err
 	}
 
+	root := new(folderNode)
+
 	// Backups never change.
-	root, forever := new(folderNode), 24*time.Hour
+	forever := 24 * time.Hour
 	o := &fs.Options{
 		MountOptions: fuse.MountOptions{
 			FsName: "coffer", Name: "coffer", Options: []string{"ro"}, DirectMount: os.Geteuid() == 0,
@@ -138,7 +142,8 @@ func (a *app) serveFUSE(ctx context.Context, own *history.History, dir string) (
 		EntryTimeout: &forever, AttrTimeout: &forever, NullPermissions: true,
 		OnAdd: func(ctx context.Context) {
 			for _, b := range backups {
-				root.addBackup(ctx, b.Snapshot, &entryNode{report: a.printError, child: b.repo.Top(b.Snapshot), snapshot: b.ID}, b.latest)
+				top := &entryNode{report: a.printError, child: b.repo.Top(b.Snapshot), snapshot: b.ID}
+				root.addBackup(ctx, b.Snapshot, top, b.latest)
 			}
 		},
 	}

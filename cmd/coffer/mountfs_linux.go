@@ -49,7 +49,8 @@ func (n *folderNode) addBackup(ctx context.Context, s *snapshot.Snapshot, top *e
 	put := func(in *fs.Inode, name string, node fs.InodeEmbedder, mode uint32) {
 		in.AddChild(name, in.NewPersistentInode(ctx, node, fs.StableAttr{Mode: mode}), true)
 	}
-	source, at := strings.NewReplacer("/", "_", "\x00", "_").Replace(s.Source), s.Time.Local().Format("2006-01-02T15.04.05")
+	source := strings.NewReplacer("/", "_", "\x00", "_").Replace(s.Source)
+	at := s.Time.Local().Format("2006-01-02T15.04.05")
 	if source == "" || source == "." || source == ".." || source == latestName {
 		source += "_"
 	}
@@ -79,16 +80,26 @@ type entryNode struct {
 	snapshot string
 }
 
-var entryTypes = map[string]uint32{"file": syscall.S_IFREG, "dir": syscall.S_IFDIR, "symlink": syscall.S_IFLNK, "fifo": syscall.S_IFIFO,
-	"chardev": syscall.S_IFCHR, "blockdev": syscall.S_IFBLK}
+var entryTypes = map[string]uint32{
+	"file":     syscall.S_IFREG,
+	"dir":      syscall.S_IFDIR,
+	"symlink":  syscall.S_IFLNK,
+	"fifo":     syscall.S_IFIFO,
+	"chardev":  syscall.S_IFCHR,
+	"blockdev": syscall.S_IFBLK,
+}
 
 // add adds n to a directory. The inode number of n never changes, and hard links have the same number.
 func (n *entryNode) add(ctx context.Context, parent *fs.Inode, out *fuse.EntryOut) *fs.Inode {
 	n.attr(&out.Attr)
-	stable := fs.StableAttr{Mode: entryTypes[n.child.Type], Ino: number(n.snapshot, parent.StableAttr().Ino, n.child.Name)}
+	stable := fs.StableAttr{
+		Mode: entryTypes[n.child.Type],
+		Ino:  number(n.snapshot, parent.StableAttr().Ino, n.child.Name),
+	}
 	if n.child.Links {
 		// The content may differ for one inode.
-		stable.Ino = number(n.snapshot, n.child.Device, fmt.Sprint(n.child.Inode, n.child.Size, n.child.ModTime.UnixNano()))
+		stable.Ino = number(n.snapshot, n.child.Device,
+			fmt.Sprint(n.child.Inode, n.child.Size, n.child.ModTime.UnixNano()))
 	}
 	return parent.NewInode(ctx, n, stable)
 }

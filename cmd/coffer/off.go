@@ -20,7 +20,9 @@ func (a *app) offCommand() *cobra.Command {
 		Short: "Stop for good, and remove the key from this machine",
 		Long: `Off stops the service and removes the key. The backups stay, and open with your paper key or
 password: "coffer recover" continues with them.`,
-		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.off(ctx, m, yes) }),
+		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			return a.off(ctx, m, yes)
+		}),
 	}
 	cmd.Flags().BoolVar(&yes, "yes", false, "ask nothing")
 	return cmd
@@ -36,7 +38,8 @@ func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 		if !a.interactive() {
 			return usagef("missing --yes")
 		}
-		typed, err := a.ask(ctx, fmt.Sprintf("Only your paper key or password opens the backups after this. Type %q to go on: ", m.Settings.Host))
+		const prompt = "Only your paper key or password opens the backups after this. Type %q to go on: "
+		typed, err := a.ask(ctx, fmt.Sprintf(prompt, m.Settings.Host))
 		if err != nil {
 			return err
 		}

@@ -62,8 +62,10 @@ func paperKeyPath(settings *config.User, file string) (string, error) {
 	}
 
 	real := filepath.Join(dir, name)
-	if folder := cmp.Or(machine.BackedUpIn(settings, real), machine.BackedUpIn(settings, absolute(file))); folder != "" {
-		return "", hint(usagef("the paper key must not be in a backup, and %s is in the backups of %s", file, folder), "Choose a file in another place, for example on a USB stick.")
+	folder := cmp.Or(machine.BackedUpIn(settings, real), machine.BackedUpIn(settings, absolute(file)))
+	if folder != "" {
+		err := usagef("the paper key must not be in a backup, and %s is in the backups of %s", file, folder)
+		return "", hint(err, "Choose a file in another place, for example on a USB stick.")
 	}
 	return real, nil
 }

@@ -50,7 +50,8 @@ func (f *passwordFlags) addFile(cmd *cobra.Command) {
 }
 
 func (f *passwordFlags) addVault(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.vault, "vault", "", "read the line from a friend, or from your own server, from this `FILE`; - is standard input")
+	cmd.Flags().StringVar(&f.vault, "vault", "",
+		"read the line from a friend, or from your own server, from this `FILE`; - is standard input")
 }
 
 func (a *app) passwordCommand() *cobra.Command {
@@ -99,7 +100,8 @@ func (a *app) passwordFlow(ctx context.Context) error {
 	}
 
 	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
-		chosen, err := a.pick(ctx, "Your password", "If this computer is lost, your card and your password open your backups.",
+		chosen, err := a.pick(ctx, "Your password",
+			"If this computer is lost, your card and your password open your backups.",
 			ask.Choice{Value: "try", Name: "Check that I remember it"},
 			ask.Choice{Value: "change", Name: "Change the password"},
 			ask.Choice{Value: "card", Name: "Print my card again"},
@@ -115,7 +117,8 @@ func (a *app) passwordFlow(ctx context.Context) error {
 			return a.giveCard(ctx, m, false)
 		}
 
-		sure, err := a.sure(ctx, "Make a new card?\nDo this if somebody else has your card. The old card stops working at once.")
+		sure, err := a.sure(ctx, "Make a new card?\n"+
+			"Do this if somebody else has your card. The old card stops working at once.")
 		if err != nil {
 			return err
 		}
@@ -166,7 +169,9 @@ func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwor
 
 // protect asks for a new password, and protects the first key with it and a vault. The other keys are the older ones.
 // [app.showCard] gives the card to the owner.
-func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.User, keys ...seal.Key) (way keyring.Method, err error) {
+func (a *app) protect(
+	ctx context.Context, f *passwordFlags, settings *config.User, keys ...seal.Key,
+) (way keyring.Method, err error) {
 	v := keyring.Vault(settings.StateDir, keys...)
 	switch {
 	case f.joined != nil:
@@ -185,7 +190,8 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 	alone := f.joined != nil && f.joined.Threshold == 1
 	password, err := a.newPassword(ctx, f.file, alone, func(password string) error {
 		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).Compare(password) == nil {
-			return hint(errors.New("this is the password of your old key"), "Choose another one. A thief of your machine can find out the old one, so change it wherever else you use it.")
+			return hint(errors.New("this is the password of your old key"), "Choose another one. "+
+				"A thief of your machine can find out the old one, so change it wherever else you use it.")
 		}
 		return strength.Check(password, client.NormalizePassword, settings.Host, userName())
 	})
@@ -212,7 +218,8 @@ func (a *app) protect(ctx context.Context, f *passwordFlags, settings *config.Us
 		return way, err
 	}
 	if len(f.set.Missing) > 0 {
-		a.printText("! No answer from: %s. coffer sends them the new password when they are back.", strings.Join(f.set.Missing, ", "))
+		a.printText("! No answer from: %s. coffer sends them the new password when they are back.",
+			strings.Join(f.set.Missing, ", "))
 	}
 	return keyring.Method{Kind: keyring.MethodPassword, Since: now()}, nil
 }
@@ -279,8 +286,10 @@ func (a *app) printNewCard(f *passwordFlags, settings *config.User) {
 	a.done("Your card:   %s", f.set.Card)
 	onDisk := func(t config.Target) bool { return t.URL == "" && !settings.Vault.CardApart }
 	if slices.ContainsFunc(settings.Targets, onDisk) {
-		a.printText("  It is stored on your disks too, so a disk and your password are enough. Without the disk, you need the card:")
-		a.printText("  keep it with your passport. It opens nothing by itself, but anyone who finds it can use up your ten tries.")
+		a.printText("  It is stored on your disks too, so a disk and your password are enough. " +
+			"Without the disk, you need the card:")
+		a.printText("  keep it with your passport. " +
+			"It opens nothing by itself, but anyone who finds it can use up your ten tries.")
 	} else {
 		a.printText("  You need it together with your password, so keep it with your passport.")
 		a.printText("  It opens nothing by itself, but anyone who finds it can use up your ten tries.")
@@ -347,7 +356,8 @@ func (a *app) newPassword(ctx context.Context, file string, alone bool, check fu
 
 	q := ask.Question{
 		Title: "Choose a password",
-		Text:  "If this computer is lost, you need it to get your files back. Four or more random words are a good password.",
+		Text: "If this computer is lost, you need it to get your files back. " +
+			"Four or more random words are a good password.",
 		Fields: []ask.Field{
 			{Label: "New password", Kind: ask.Hidden, Check: check},
 			{Label: "Again", Kind: ask.Hidden},

@@ -80,11 +80,13 @@ func (a *app) addCommands(root *cobra.Command) {
 
 	cobra.EnableCommandSorting = false
 	add("Begin", a.setupCommand(), a.recoverCommand())
-	add("Every day", a.statusCommand(), a.findCommand(), a.restoreCommand(), a.backupCommand(), a.pauseCommand(), a.webCommand())
+	add("Every day", a.statusCommand(), a.findCommand(), a.restoreCommand(), a.backupCommand(), a.pauseCommand(),
+		a.webCommand())
 	add("What", a.addCommand(), a.removeCommand(), a.skipCommand())
 	add("Where", a.targetCommand())
 	add("Way in", a.passwordCommand(), a.friendsCommand(), a.keyCommand(), a.heirsCommand())
-	add("Less often", a.historyCommand(), a.mountCommand(), a.checkCommand(), a.forgetCommand(), a.importCommand(), a.s3Command(), a.configCommand(), a.serviceCommand(), a.offCommand())
+	add("Less often", a.historyCommand(), a.mountCommand(), a.checkCommand(), a.forgetCommand(), a.importCommand(),
+		a.s3Command(), a.configCommand(), a.serviceCommand(), a.offCommand())
 	root.AddCommand(a.manCommand(), a.containerCommand())
 }
 
@@ -119,7 +121,8 @@ func commandTable(cmd *cobra.Command) string {
 		}
 		title := ""
 		if c.GroupID != group {
-			group, title = c.GroupID, c.GroupID
+			group = c.GroupID
+			title = c.GroupID
 		}
 		if cmd.HasParent() {
 			fmt.Fprintf(&b, "  %-10s %s\n", c.Name(), c.Short)
@@ -132,10 +135,34 @@ func commandTable(cmd *cobra.Command) string {
 
 // otherNames maps command names of other programs to coffer's commands.
 var otherNames = map[string]string{
-	"cat": "restore --to -", "copy": "target add --history", "create": "backup", "delete": "forget", "diff": "history", "disable": "off",
-	"doctor": "status --full", "exclude": "skip", "extract": "restore", "init": "setup", "list": "history", "log": "history", "ls": "find",
-	"notify": "config test", "prune": "forget --now", "repair": "check --repair", "resume": "pause off", "rm": "remove", "search": "find",
-	"snapshots": "history", "stats": "status --full", "stop": "pause", "ui": "web", "uninstall": "off", "undo": "restore --undo", "unlock": "recover", "verify": "check", "version": "--version",
+	"cat":       "restore --to -",
+	"copy":      "target add --history",
+	"create":    "backup",
+	"delete":    "forget",
+	"diff":      "history",
+	"disable":   "off",
+	"doctor":    "status --full",
+	"exclude":   "skip",
+	"extract":   "restore",
+	"init":      "setup",
+	"list":      "history",
+	"log":       "history",
+	"ls":        "find",
+	"notify":    "config test",
+	"prune":     "forget --now",
+	"repair":    "check --repair",
+	"resume":    "pause off",
+	"rm":        "remove",
+	"search":    "find",
+	"snapshots": "history",
+	"stats":     "status --full",
+	"stop":      "pause",
+	"ui":        "web",
+	"uninstall": "off",
+	"undo":      "restore --undo",
+	"unlock":    "recover",
+	"verify":    "check",
+	"version":   "--version",
 }
 
 // noCommand returns an error for an unknown command, and suggests a similar one.
@@ -171,7 +198,12 @@ func arguments(least, most int) cobra.PositionalArgs {
 
 // group returns a command that only contains other commands.
 func group(name, short string, commands ...*cobra.Command) *cobra.Command {
-	cmd := &cobra.Command{Use: name, Short: short, Args: noCommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
+	cmd := &cobra.Command{
+		Use:   name,
+		Short: short,
+		Args:  noCommand,
+		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
 	cmd.AddCommand(commands...)
 	return cmd
 }

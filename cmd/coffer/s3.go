@@ -39,7 +39,8 @@ With --containers, programs in Docker or Podman on this machine can use the endp
 machines cannot, unless the settings contain tls_cert or allow_plain.`,
 		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			if containers {
-				listen = net.JoinHostPort("0.0.0.0", portOf(cmp.Or(listen, m.Settings.S3.Listen, config.DefaultS3Listen)))
+				port := portOf(cmp.Or(listen, m.Settings.S3.Listen, config.DefaultS3Listen))
+				listen = net.JoinHostPort("0.0.0.0", port)
 			}
 			if here {
 				if err := forgetMove(ctx, m); err != nil {
@@ -65,16 +66,19 @@ Buckets get no new backups, but their earlier backups stay.`,
 	env := &cobra.Command{
 		Use:   "env",
 		Short: "Print what an S3 program needs: endpoint, region and access key",
-		Example: "  eval \"$(coffer s3 env)\"\n  aws s3 mb s3://photos\n  restic -r s3:$AWS_ENDPOINT_URL/restic init\n" +
+		Example: "  eval \"$(coffer s3 env)\"\n  aws s3 mb s3://photos\n" +
+			"  restic -r s3:$AWS_ENDPOINT_URL/restic init\n" +
 			"  rclone copy photos :s3:photos --s3-provider Other --s3-env-auth --s3-endpoint $AWS_ENDPOINT_URL",
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.s3Env(ctx, m, id) }),
 	}
 	env.Flags().StringVar(&id, "key", "", "print this access `KEY`, not the first one")
 
 	add := &cobra.Command{
-		Use: "add [NAME]", Short: "Create an access key for an S3 program", Example: "  coffer s3 key add photos --bucket 'photos*' --read-only",
-		Long: `Add creates an access key. "coffer s3 env" prints it with its secret.`,
-		Args: arguments(0, 1),
+		Use:     "add [NAME]",
+		Short:   "Create an access key for an S3 program",
+		Example: "  coffer s3 key add photos --bucket 'photos*' --read-only",
+		Long:    `Add creates an access key. "coffer s3 env" prints it with its secret.`,
+		Args:    arguments(0, 1),
 		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
 			key.AccessKey = firstArg(args)
 			if readOnly {
@@ -83,7 +87,8 @@ Buckets get no new backups, but their earlier backups stay.`,
 			return a.s3KeyAdd(ctx, m, key)
 		}),
 	}
-	add.Flags().StringArrayVar(&key.Buckets, "bucket", nil, "the key opens this `BUCKET`; * at the end matches anything; repeat for several (default all)")
+	add.Flags().StringArrayVar(&key.Buckets, "bucket", nil,
+		"the key opens this `BUCKET`; * at the end matches anything; repeat for several (default all)")
 	add.Flags().BoolVar(&readOnly, "read-only", false, "the key can only read")
 
 	listKeys := &cobra.Command{
@@ -419,7 +424,8 @@ func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 	if err != nil {
 		return err
 	}
-	a.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[2]s\nexport AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s",
+	a.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[2]s\n"+
+		"export AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s",
 		e.Endpoint, e.Region, e.AccessKey, e.SecretKey)
 	return a.answer(e)
 }

@@ -69,7 +69,8 @@ func (a *app) s3Move(ctx context.Context, m *machine.Machine, q service.MoveRequ
 	status, err = a.awaitMove(ctx, client, status)
 	switch {
 	case err != nil:
-		return hint(fmt.Errorf("the move is not finished: %w", err), "The service continues it. To watch it: coffer s3 move")
+		return hint(fmt.Errorf("the move is not finished: %w", err),
+			"The service continues it. To watch it: coffer s3 move")
 	case status.Error != "" && status.Hint != "":
 		return hint(errors.New(status.Error), status.Hint)
 	case status.Error != "":

@@ -80,10 +80,14 @@ func (a *app) searchBackups(ctx context.Context, f *recoverFlags, use func(conte
 	}
 
 	// The inner steps have a way back, also after a correct password.
-	openAndChoose := func(ctx context.Context) error { return ask.Steps(ctx, ask.Step{Run: open}, ask.Step{Run: choose}) }
+	openAndChoose := func(ctx context.Context) error {
+		return ask.Steps(ctx, ask.Step{Run: open}, ask.Step{Run: choose})
+	}
 	finish := func(ctx context.Context) error {
 		ask.Settle(ctx)
-		s.ChooseLater = func(last, later *snapshot.Snapshot) (bool, error) { return a.chooseLater(ctx, f, s, last, later) }
+		s.ChooseLater = func(last, later *snapshot.Snapshot) (bool, error) {
+			return a.chooseLater(ctx, f, s, last, later)
+		}
 		s.TrustOld = func(last *snapshot.Snapshot) error { return a.trustOld(ctx, f, s, last) }
 		a.working("Reading your settings")
 		return use(ctx, s)
@@ -126,7 +130,9 @@ func (a *app) openBackups(ctx context.Context, f *recoverFlags, s *search, found
 
 // openRecovery sets s.Recovery. If no backup is older than the theft, it asks for another time, so that the user need
 // not type the key again.
-func (a *app) openRecovery(ctx context.Context, f *recoverFlags, s *search, settings *config.User, keys []seal.Key) (err error) {
+func (a *app) openRecovery(
+	ctx context.Context, f *recoverFlags, s *search, settings *config.User, keys []seal.Key,
+) (err error) {
 	mayAskAgain := !s.stolen.IsZero() && f.asks && f.rewind == ""
 	for {
 		a.working("Opening your backups")
@@ -146,7 +152,9 @@ func (a *app) openRecovery(ctx context.Context, f *recoverFlags, s *search, sett
 
 // confirmAddresses removes the remote addresses in noted from the settings, unless the user confirms them. A thief can
 // store his own address in the vault's metadata, and his backend can claim any time for a backup.
-func (a *app) confirmAddresses(ctx context.Context, f *recoverFlags, s *search, settings *config.User, noted []config.Target) error {
+func (a *app) confirmAddresses(
+	ctx context.Context, f *recoverFlags, s *search, settings *config.User, noted []config.Target,
+) error {
 	first := settings.Targets[0]
 	var confirmed []config.Target
 	for _, t := range settings.Targets {
@@ -314,7 +322,8 @@ func lookAtAll(ctx context.Context, targets []config.Target) (public keyring.Pub
 	return public
 }
 
-// targetsOfMetadata returns the targets in the vault's metadata, except the known ones. A recovery saves their access keys.
+// targetsOfMetadata returns the targets in the vault's metadata, except the known ones. A recovery saves their
+// access keys.
 func (a *app) targetsOfMetadata(f *recoverFlags, known []config.Target) ([]config.Target, error) {
 	if f.password.got == nil {
 		return nil, nil
@@ -454,7 +463,8 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *getkey.Dialog) (k
 		return nil, err
 	}
 	if d.Recovery == nil && !a.interactive() {
-		return nil, hint(usagef("what opens the backups?"), f.command+" --paper-key FILE, or --card FILE --password-file FILE")
+		return nil, hint(usagef("what opens the backups?"),
+			f.command+" --paper-key FILE, or --card FILE --password-file FILE")
 	}
 	if f.password.file == "" && !a.interactive() {
 		return nil, usagef("missing --password-file")
@@ -463,7 +473,8 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *getkey.Dialog) (k
 		if d.Password, err = a.readSecret(f.password.file); err != nil {
 			return nil, err
 		} else if keyring.IsPaperLine(d.Password) {
-			return nil, hint(usagef(`"%s" contains a line of a paper key, not the password`, f.password.file), f.command+" --paper-key FILE")
+			return nil, hint(usagef(`"%s" contains a line of a paper key, not the password`, f.password.file),
+				f.command+" --paper-key FILE")
 		}
 	}
 
@@ -517,7 +528,8 @@ func (a *app) chooseMachine(ctx context.Context, s *search, f *recoverFlags) (*h
 		}
 	}
 	if len(named) == 0 {
-		return nil, hint(usagef("there are no backups of %q", f.from), "There are backups of "+strings.Join(names, ", ")+".")
+		return nil, hint(usagef("there are no backups of %q", f.from),
+			"There are backups of "+strings.Join(names, ", ")+".")
 	}
 	if len(named) == 1 {
 		return named[0], nil
@@ -579,7 +591,8 @@ func rivalGaps(chosen *history.History, others []*history.History) (gaps []repor
 		_, _, last := h.Newest()
 		gaps = append(gaps, report.Gap{
 			Kind: "other machine",
-			Text: fmt.Sprintf("%s has continued the same backups until %s, and may have newer files.", h.Name, shownTime(last)),
+			Text: fmt.Sprintf("%s has continued the same backups until %s, and may have newer files.",
+				h.Name, shownTime(last)),
 			Hint: "To look at them, add --from " + human.ShellWord(h.Name) + " to coffer find or coffer restore.",
 		})
 	}
@@ -588,12 +601,16 @@ func rivalGaps(chosen *history.History, others []*history.History) (gaps []repor
 
 // chooseLater asks whether to use the backup later, which has an older key than last. The owner may have continued with
 // an old paper key, or a thief may have forged it.
-func (a *app) chooseLater(ctx context.Context, f *recoverFlags, s *search, last, later *snapshot.Snapshot) (bool, error) {
+func (a *app) chooseLater(
+	ctx context.Context, f *recoverFlags, s *search, last, later *snapshot.Snapshot,
+) (bool, error) {
 	if !f.asks {
 		s.doubts = append(s.doubts, report.Gap{
 			Kind: "older key",
-			Text: fmt.Sprintf("A backup of %s from %s has an older key, and is not used.", later.Source, shownTime(later.Time)),
-			Hint: fmt.Sprintf("If it is yours: coffer restore %s --at %.8s\n", human.ShellWord(later.Source), later.ID) +
+			Text: fmt.Sprintf("A backup of %s from %s has an older key, and is not used.",
+				later.Source, shownTime(later.Time)),
+			Hint: fmt.Sprintf("If it is yours: coffer restore %s --at %.8s\n",
+				human.ShellWord(later.Source), later.ID) +
 				"Other folders may have such backups. coffer history lists them.",
 		})
 		return false, nil
@@ -627,5 +644,6 @@ func (a *app) trustOld(ctx context.Context, f *recoverFlags, s *search, last *sn
 	if sure, err := a.sure(ctx, "Is this backup yours?\n"+doubt.Text+" "+doubt.Hint); sure || err != nil {
 		return err
 	}
-	return hint(errors.New("nothing was recovered"), "Name a time when only you had the old key: "+f.command+" --rewind TIME")
+	return hint(errors.New("nothing was recovered"),
+		"Name a time when only you had the old key: "+f.command+" --rewind TIME")
 }

@@ -67,7 +67,8 @@ AWS_SECRET_ACCESS_KEY.`,
 		},
 	}
 	fl := cmd.Flags()
-	fl.StringVar(&f.target, "target", "", "back up to this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
+	fl.StringVar(&f.target, "target", "",
+		"back up to this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
 	fl.StringArrayVar(&f.folders, "folder", nil, "back up this `PATH`, not the home folder; repeat for several")
 	fl.BoolVar(&f.yes, "yes", false, "ask nothing")
 	addPrograms(cmd, &f.programs)
@@ -145,8 +146,8 @@ func (a *app) warnInSetup(f *setupFlags, found []machine.Finding) {
 	a.warn(found)
 }
 
-// chooseFirstTarget sets the target and the key of the plan. It tests the target, so that nobody prints a sheet in vain.
-// If the target has backups, the user may recover them instead.
+// chooseFirstTarget sets the target and the key of the plan. It tests the target, so that nobody prints a sheet in
+// vain. If the target has backups, the user may recover them instead.
 func (a *app) chooseFirstTarget(ctx context.Context, f *setupFlags, plan *setupPlan) error {
 	location := f.target
 	asks := !f.yes && a.interactive()
@@ -194,7 +195,8 @@ func (a *app) offerRecovery(ctx context.Context, t config.Target) error {
 	if t.Disk != "" {
 		title = "This disk has backups already."
 	}
-	text := fmt.Sprintf("coffer leaves the backups on %q as they are. Are they from a computer that you have lost?", t.Name)
+	text := fmt.Sprintf("coffer leaves the backups on %q as they are. Are they from a computer that you have lost?",
+		t.Name)
 	chosen, err := a.pick(ctx, title, text,
 		ask.Choice{Value: "recover", Name: "Get my files back"},
 		ask.Choice{Value: "other", Name: "Choose another place"})
@@ -381,7 +383,9 @@ func (a *app) noteFullDiskAccess() {
 }
 
 // chooseWayIn asks whether a paper key or a password should open the backups, and creates it.
-func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.User, key seal.Key) (ways []keyring.Method, err error) {
+func (a *app) chooseWayIn(
+	ctx context.Context, f *setupFlags, settings *config.User, key seal.Key,
+) (ways []keyring.Method, err error) {
 	// Check the file before the user chooses a password.
 	if f.paperKey != "" {
 		if _, err := paperKeyPath(settings, f.paperKey); err != nil {
@@ -395,7 +399,11 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 	asks := f.paperKey == "" && !f.yes && a.interactive()
 	paperWay := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
 	if asks && !byPassword {
-		invited := ask.Choice{Value: "invited", Name: "I have an invitation from a friend, or from my own server", Rare: true}
+		invited := ask.Choice{
+			Value: "invited",
+			Name:  "I have an invitation from a friend, or from my own server",
+			Rare:  true,
+		}
 		chosen, err := a.giveKeyPage(ctx, settings, key, invited)
 		if err != nil || chosen != invited.Value {
 			return []keyring.Method{paperWay}, err
@@ -432,7 +440,8 @@ func (a *app) chooseWayIn(ctx context.Context, f *setupFlags, settings *config.U
 	case !paper:
 		return ways, nil
 	case f.yes || !a.interactive():
-		return nil, hint(usagef("what should open the backups if this machine is lost?"), "coffer setup --paper-key FILE")
+		return nil, hint(usagef("what should open the backups if this machine is lost?"),
+			"coffer setup --paper-key FILE")
 	default:
 		if _, err := a.giveKeyPage(ctx, settings, key); err != nil {
 			return nil, err

@@ -171,7 +171,8 @@ func lineField(n int, key seal.Key) ask.Field {
 			return err
 		}
 		if !hasLine(key, n, got) {
-			return hint(errors.New("this line belongs to another key"), "Use the newest recovery sheet of this computer.")
+			return hint(errors.New("this line belongs to another key"),
+				"Use the newest recovery sheet of this computer.")
 		}
 		return nil
 	}
@@ -190,11 +191,12 @@ func cardScreens(m *machine.Machine, card client.Card) sheetPage {
 	words := facts.Text(m.Settings)
 	code := codeField(card)
 	page := sheetPage{
-		facts:   facts,
-		words:   words,
-		pdf:     func() ([]byte, error) { return words.CardPDF(card.Code.String()) },
-		title:   "Put your card on paper",
-		why:     "If this computer is lost, you need this card together with your password. It opens nothing by itself.",
+		facts: facts,
+		words: words,
+		pdf:   func() ([]byte, error) { return words.CardPDF(card.Code.String()) },
+		title: "Put your card on paper",
+		why: "If this computer is lost, you need this card together with your password. " +
+			"It opens nothing by itself.",
 		printed: code,
 		write: ask.Question{
 			Title:  "Write these lines on paper",
@@ -325,7 +327,12 @@ func (a *app) renewCardPage(
 // The pages of the sheet, as answers.
 var (
 	choiceCard = ask.Choice{Value: "card", Name: "My card", Detail: "It works only with your password", Icon: "card"}
-	choiceKey  = ask.Choice{Value: "key", Name: "My key", Detail: "It opens your backups without a password", Icon: "key"}
+	choiceKey  = ask.Choice{
+		Value:  "key",
+		Name:   "My key",
+		Detail: "It opens your backups without a password",
+		Icon:   "key",
+	}
 )
 
 // printSheet is the flow of "key print". It offers the stale pages. If there are none, the owner chooses a page.
@@ -362,7 +369,8 @@ func (a *app) printSheet(ctx context.Context, m *machine.Machine) error {
 
 // choosePage asks for one of the two pages, and gives it.
 func (a *app) choosePage(ctx context.Context, m *machine.Machine) error {
-	chosen, err := a.pick(ctx, "What do you want to print?", "Your recovery sheet is up to date.", choiceCard, choiceKey)
+	chosen, err := a.pick(ctx, "What do you want to print?", "Your recovery sheet is up to date.",
+		choiceCard, choiceKey)
 	if err != nil {
 		return err
 	}

@@ -83,7 +83,8 @@ func (a *app) changeSkipped(folders []config.Folder, patterns []string, undo boo
 
 	return config.Edit(a.configFile, func(u *config.User) {
 		for i, f := range u.Folders {
-			if n := slices.IndexFunc(folders, func(chosen config.Folder) bool { return chosen.Name == f.Name }); n >= 0 {
+			n := slices.IndexFunc(folders, func(chosen config.Folder) bool { return chosen.Name == f.Name })
+			if n >= 0 {
 				u.Folders[i].Exclude = append(slices.DeleteFunc(f.Exclude, given), added[f.Name]...)
 				folders[n].Exclude = u.Folders[i].Exclude
 			}
@@ -94,7 +95,8 @@ func (a *app) changeSkipped(folders []config.Folder, patterns []string, undo boo
 // addPattern adds a pattern to added for each folder where it has an effect. It returns an error if there is none.
 func addPattern(added map[string][]string, folders []config.Folder, pattern string) error {
 	if strings.HasPrefix(pattern, "#") {
-		return hint(usagef(`"%s" would have no effect: # begins a comment`, pattern), "coffer skip "+human.ShellWord(`\`+pattern))
+		return hint(usagef(`"%s" would have no effect: # begins a comment`, pattern),
+			"coffer skip "+human.ShellWord(`\`+pattern))
 	}
 
 	var useless error
@@ -126,7 +128,13 @@ func (a *app) showSkipped(ctx context.Context, m *machine.Machine, folders []con
 		if err != nil {
 			return err
 		}
-		s := skipped{Folder: f.Name, Patterns: f.Exclude, Files: left.Files, Bytes: left.Bytes, Snapshots: left.Snapshots}
+		s := skipped{
+			Folder:    f.Name,
+			Patterns:  f.Exclude,
+			Files:     left.Files,
+			Bytes:     left.Bytes,
+			Snapshots: left.Snapshots,
+		}
 		a.printText("%s: %s, %s are left out.", f.Name, human.Count(left.Files, "file"), human.Size(left.Bytes))
 		for _, p := range f.Exclude {
 			a.printText("  %s", p)

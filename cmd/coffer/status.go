@@ -96,7 +96,10 @@ func (s *status) judge() {
 	}
 	failed := slices.ContainsFunc(s.Findings, func(f machine.Finding) bool { return f.State == "failed" })
 	if failed {
-		problems = append(problems, daemon.Problem{Text: "A check has failed.", Hint: "The list below says what to do."})
+		problems = append(problems, daemon.Problem{
+			Text: "A check has failed.",
+			Hint: "The list below says what to do.",
+		})
 	}
 
 	var h daemon.Headline

@@ -33,7 +33,8 @@ func showsEscapes(w io.Writer) bool {
 		return false
 	}
 	h, mode := windows.Handle(f.Fd()), uint32(0)
-	return windows.GetConsoleMode(h, &mode) == nil && windows.SetConsoleMode(h, mode|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING) == nil
+	return windows.GetConsoleMode(h, &mode) == nil &&
+		windows.SetConsoleMode(h, mode|windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING) == nil
 }
 
 // closeConsole closes the black window that Windows has opened for this process. If this fails, the window only stays.

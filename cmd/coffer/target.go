@@ -95,7 +95,8 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, location, name 
 		a.working(fmt.Sprintf("Preparing %q", t.Name))
 		err := m.AddTarget(ctx, t)
 		if errors.Is(err, machine.ErrOthersBackups) {
-			err = hint(err, "Choose another folder or bucket. To copy those backups: coffer import PLACE --paper-key FILE")
+			err = hint(err,
+				"Choose another folder or bucket. To copy those backups: coffer import PLACE --paper-key FILE")
 		}
 		return err
 	})
@@ -142,7 +143,8 @@ func sizeOfFolders(ctx context.Context, m *machine.Machine) (size int64) {
 }
 
 func addPrograms(cmd *cobra.Command, yes *bool) {
-	cmd.Flags().BoolVar(yes, "restore-programs", false, "put restore programs on a FAT, exFAT or NTFS disk, so that any computer can restore your files")
+	cmd.Flags().BoolVar(yes, "restore-programs", false,
+		"put restore programs on a FAT, exFAT or NTFS disk, so that any computer can restore your files")
 }
 
 // copyHistory copies the backups of another target to t, and returns what the copies lack.
@@ -154,7 +156,8 @@ func (a *app) copyHistory(ctx context.Context, m *machine.Machine, t *machine.Ta
 	gaps := copyGaps(r)
 	if err != nil {
 		err = fmt.Errorf("not all earlier backups are copied: %w", err)
-		again := fmt.Sprintf("To go on: coffer target remove %s. Then add it again with --history.", human.ShellWord(t.Name))
+		again := fmt.Sprintf("To go on: coffer target remove %s. Then add it again with --history.",
+			human.ShellWord(t.Name))
 		return append(gaps, gapOf("not copied", hint(err, again)))
 	}
 	if len(gaps) == 0 {
@@ -238,7 +241,8 @@ func (a *app) chooseBucket(ctx context.Context, m *machine.Machine, name string)
 		return nil, err
 	}
 	if !isBucket(t.Target) {
-		return nil, hint(usagef("%q has no access key", t.Name), "To move it: coffer target remove, then coffer target add")
+		return nil, hint(usagef("%q has no access key", t.Name),
+			"To move it: coffer target remove, then coffer target add")
 	}
 	return t, nil
 }
@@ -263,7 +267,8 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 		return err
 	}
 	if pinned > 0 {
-		a.note("! %q has %s from before many files were deleted or changed. Keep it, unless you have all these files.", t.Name, human.Count(pinned, "backup"))
+		a.note("! %q has %s from before many files were deleted or changed. Keep it, unless you have all these files.",
+			t.Name, human.Count(pinned, "backup"))
 	}
 	if leftover := t.State().Leftover; leftover != (seal.ID{}) {
 		a.note("! A move may have left S3 objects at %q, in the folder s3/%s. They stay there.", t.Name, leftover)
@@ -300,7 +305,8 @@ func (a *app) dropFromMetadata(ctx context.Context, t *machine.Target) error {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	if err := m.KeepMetadata(ctx); err != nil {
-		a.note("  Your vault still lists %q. coffer removes it there at the next check. %s", t.Name, human.Sentence(err.Error()))
+		a.note("  Your vault still lists %q. coffer removes it there at the next check. %s",
+			t.Name, human.Sentence(err.Error()))
 	}
 	return nil
 }

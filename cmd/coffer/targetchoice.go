@@ -21,8 +21,8 @@ import (
 // whereTo is the question for a new target.
 const whereTo = "Where should the backups go?"
 
-// chooseTarget calls accept with the target at location. If location is "", it asks until accept agrees, unless yes is set.
-// need is the size of the files to back up.
+// chooseTarget calls accept with the target at location. If location is "", it asks until accept agrees, unless yes
+// is set. need is the size of the files to back up.
 func (a *app) chooseTarget(ctx context.Context, location string, yes bool, need int64, accept acceptTarget) error {
 	use := func(t config.Target) error {
 		if err := machine.RefuseCloudFolder(t); err != nil {
@@ -310,7 +310,8 @@ func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret str
 func (a *app) welcome(ctx context.Context, t *machine.Target, need int64, programs bool) {
 	// This is no error, because compression may be enough.
 	if free, err := t.Backend().Free(ctx); err == nil && free < need {
-		a.note("! %q has %s free, but your files have %s, so they may not fit.", t.Name, human.Size(free), human.Size(need))
+		a.note("! %q has %s free, but your files have %s, so they may not fit.",
+			t.Name, human.Size(free), human.Size(need))
 		a.note("  You can leave some files out, or add a larger disk.")
 	}
 

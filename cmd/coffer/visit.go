@@ -101,7 +101,11 @@ func (a *app) lookOnly(ctx context.Context) (*machine.Machine, error) {
 	for _, g := range report.Distinct(m.Visit.Gaps) {
 		lines = append(lines, strings.TrimSpace(g.Text+" "+g.Hint))
 	}
-	q := ask.Question{Title: "Some files may be missing or old", Text: strings.Join(lines, "\n"), Button: "Show my backups"}
+	q := ask.Question{
+		Title:  "Some files may be missing or old",
+		Text:   strings.Join(lines, "\n"),
+		Button: "Show my backups",
+	}
 	if _, err := a.question(ctx, q); err != nil {
 		return nil, errors.Join(err, endVisit(m))
 	}
