@@ -47,6 +47,7 @@ func (b *bus) keep(e Event) error {
 	if !worth(e) {
 		return nil
 	}
+
 	if r := e.Report; r != nil {
 		short := *r
 		short.Warnings = nil
@@ -54,16 +55,19 @@ func (b *bus) keep(e Event) error {
 		short.LeftOut = short.LeftOut[:min(len(short.LeftOut), keptPaths)]
 		e.Report = &short
 	}
+
 	b.events = append(b.events, e)
 	if len(b.events) > maxActivity {
 		b.events = slices.Clone(b.events[len(b.events)-keptActivity:])
 		return durable.WriteFile(b.file, encodeLines(b.events), 0o600)
 	}
+
 	f, err := os.OpenFile(b.file, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
+
 	_, err = f.Write(encodeLines([]Event{e}))
 	return err
 }

@@ -24,6 +24,7 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 	if f.c.Before == "" && f.c.After == "" {
 		return func() {}, nil
 	}
+
 	c := &f.commands
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -37,11 +38,13 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 			return nil, errhint.With(fmt.Errorf("the command before the backup failed: %w", err), "try it: "+f.c.Before)
 		}
 	}
+
 	c.users++
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if c.users--; c.users == 0 {
+		c.users--
+		if c.users == 0 {
 			f.after()
 		}
 	}, nil

@@ -84,6 +84,7 @@ func (b *bus) publish(e Event) {
 			b.log.Warn("the activity list was not written", zap.Error(err))
 		}
 	}
+
 	for s := range b.subs {
 		select {
 		case s <- e:

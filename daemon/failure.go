@@ -31,7 +31,13 @@ type failed struct {
 
 // add records a failure, and returns the delay before the next attempt.
 func (f *failed) add(err error) time.Duration {
-	*f = failed{Failures: f.Failures + 1, Error: brief(err), Hint: errhint.Of(err), Found: errors.As(err, new(upkeep.Damage))}
+	*f = failed{
+		Failures: f.Failures + 1,
+		Error:    brief(err),
+		Hint:     errhint.Of(err),
+		Found:    errors.As(err, new(upkeep.Damage)),
+	}
+
 	switch {
 	case errors.Is(err, upstream.ErrDenied):
 		f.Cause = "access"

@@ -19,8 +19,12 @@ type folder struct {
 	d        *Daemon
 	c        folderPlan
 	schedule calendar.Schedule // nil: back up after changes
-	offset   time.Duration     // delay after the scheduled time, see scheduleJitter; equal for all targets, so that the commands run only once
-	ignore   ignore.Rules      // excluded files, which are not watched
+
+	// offset is the delay after the scheduled time, see scheduleJitter. It is equal for all targets, so that the
+	// commands run only once.
+	offset time.Duration
+
+	ignore   ignore.Rules // excluded files, which are not watched
 	watcher  *watcher
 	commands commands
 	watched  chan struct{} // closed once the watcher sees all changes
@@ -31,7 +35,13 @@ type folder struct {
 }
 
 func newFolder(d *Daemon, c folderPlan) *folder {
-	f := &folder{d: d, c: c, offset: rand.N(scheduleJitter), watched: make(chan struct{}), ignore: ignore.Folder(c.Path, slices.Concat(c.Options.Exclude, c.Options.Private))}
+	f := &folder{
+		d:       d,
+		c:       c,
+		offset:  rand.N(scheduleJitter),
+		watched: make(chan struct{}),
+		ignore:  ignore.Folder(c.Path, slices.Concat(c.Options.Exclude, c.Options.Private)),
+	}
 	f.schedule, _ = calendar.Parse(c.Schedule) // the settings were checked
 	f.watcher = newWatcher(f)
 	f.watch.Mode = "starting"

@@ -38,7 +38,14 @@ func newMetrics(d *Daemon, r prometheus.Registerer) *metrics {
 }
 
 // results are the last events of backups and tasks.
-var results = map[Kind]string{Saved: "ok", Failed: "error", Stopped: "stopped", TaskDone: "ok", TaskFailed: "error", TaskStopped: "stopped"}
+var results = map[Kind]string{
+	Saved:       "ok",
+	Failed:      "error",
+	Stopped:     "stopped",
+	TaskDone:    "ok",
+	TaskFailed:  "error",
+	TaskStopped: "stopped",
+}
 
 // ended counts a backup or a task.
 func (m *metrics) ended(e Event) {
@@ -68,28 +75,39 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge := func(name, help string, labels prometheus.Labels, v float64) {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, v)
 	}
+
 	gauge("verdict", "0 if everything is backed up, 1 while backups are pending, 2 if something needs attention.", nil, float64(st.Headline.Level()))
 	gauge("paused", "1 while backups are paused.", nil, flag(st.Paused))
-	problems := map[string]int{"late": 0, "failing": 0, "settings": 0} // alerts need these labels before the first problem
+
+	// Alerts need these labels before the first problem.
+	problems := map[string]int{"late": 0, "failing": 0, "settings": 0}
 	for _, p := range st.Problems {
 		problems[p.Kind]++
 	}
 	for kind, n := range problems {
 		gauge("problems", "Problems that need attention.", prometheus.Labels{"kind": kind}, float64(n))
 	}
+
 	directories, limited := 0, false
 	for _, f := range st.Folders {
-		directories, limited = directories+f.Watch.Directories, limited || f.Watch.Mode == "limited"
+		directories = directories + f.Watch.Directories
+		limited = limited || f.Watch.Mode == "limited"
 	}
 	gauge("watch_directories", "Directories that are watched.", nil, float64(directories))
 	gauge("watch_limit_reached", "1 if not all directories can be watched.", nil, flag(limited))
+
 	for _, t := range st.Targets {
 		target := prometheus.Labels{"target": t.Name}
 		gauge("target_present", "0 while the disk of the target is not plugged in.", target, flag(t.Here))
 		for _, x := range t.Tasks {
 			gauge("task_last_success_timestamp_seconds", "When the task last succeeded.", prometheus.Labels{"task": x.Name, "target": t.Name}, seconds(x.LastOK))
 		}
-		saved, failures, running, lag := time.Now(), 0, false, 0.0 // of the worst folder
+
+		// These values describe the worst folder.
+		saved := time.Now()
+		failures := 0
+		running := false
+		lag := 0.0
 		for _, b := range t.Backups {
 			if b.Saved.Before(saved) {
 				saved = b.Saved
@@ -97,8 +115,10 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			if !b.Changed.IsZero() {
 				lag = max(lag, time.Since(b.Changed).Seconds())
 			}
-			failures, running = max(failures, b.Failures), running || b.State == "running"
+			failures = max(failures, b.Failures)
+			running = running || b.State == "running"
 		}
+
 		gauge("backup_last_success_timestamp_seconds", "When the oldest of the last backups of all folders began.", target, seconds(saved))
 		gauge("backup_failures", "Most failures of one folder since its last success.", target, float64(failures))
 		gauge("backup_in_progress", "1 while a backup runs.", target, flag(running))

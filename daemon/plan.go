@@ -60,9 +60,11 @@ func planFor(m *machine.Machine) plan {
 		if c.Disk != "" {
 			c.Kind = "USB disk"
 		}
-		p.targets, p.stores[c.Name] = append(p.targets, c), t
+		p.targets = append(p.targets, c)
+		p.stores[c.Name] = t
 		if t.NeedsNewBackups() {
-			c.Name, c.Of = machine.NewKeyName(t.Name), t.Name
+			c.Name = machine.NewKeyName(t.Name)
+			c.Of = t.Name
 			c.Address += " " + m.Ring.Profile().Repository.String() // so another key does not inherit the records
 			p.targets, p.stores[c.Name] = append(p.targets, c), t
 		}

@@ -44,7 +44,8 @@ type known struct {
 func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 	var urgent, major, minor []Problem
 	add := func(p Problem) {
-		if p.ID = cmp.Or(p.ID, p.Kind); p.Folder+p.Target != "" {
+		p.ID = cmp.Or(p.ID, p.Kind)
+		if p.Folder+p.Target != "" {
 			p.ID += ":" + p.Folder + p.Target
 		}
 		switch {
@@ -56,6 +57,7 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 			major = append(major, p)
 		}
 	}
+
 	for _, t := range st.Targets {
 		p, behind := targetProblem(st, &t, now)
 		if behind {
@@ -65,11 +67,13 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 			add(Problem{Kind: "damage", Target: t.Name, General: "a check found damage",
 				Text: fmt.Sprintf("Backups on %q are damaged: %s.", t.Name, x.Error), Hint: x.Hint})
 		} else if i := slices.IndexFunc(t.Tasks, func(x TaskStatus) bool { return x.Error != "" }); i >= 0 && !behind {
-			x := t.Tasks[i] // without its tasks, a target fills up, damage goes unnoticed, and object locks end
+			// Without its tasks, a target fills up, damage goes unnoticed, and object locks end.
+			x := t.Tasks[i]
 			add(Problem{Kind: "task", Target: t.Name, Minor: true, After: quietTold, General: "a regular task fails",
 				Text: fmt.Sprintf("The task %q fails at %q: %s.", x.Name, t.Name, x.Error), Hint: cmp.Or(x.Hint, "Look for the cause: coffer check")})
 		}
 	}
+
 	for _, f := range st.Folders {
 		for _, p := range folderProblems(st, &f, now) {
 			add(p)
@@ -78,6 +82,7 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 	for _, p := range unwatched(st.Folders) {
 		add(p)
 	}
+
 	if err := d.state.failed(); err != nil {
 		add(Problem{Kind: "state", Minor: true, Text: "The service cannot write its state: " + err.Error(), General: "the service cannot write its state",
 			Hint: "Make room on the disk of " + d.Machine().Settings.StateDir})
@@ -95,51 +100,73 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	if !t.Saved.IsZero() {
 		since = " since " + human.When(t.Saved, now)
 	}
+
 	if t.missing() {
-		p.Text, p.Hint, p.After = fmt.Sprintf("The folder of %q is missing. Nothing has reached it%s.", t.Name, since), t.hint(), failingTold
+		p.Text = fmt.Sprintf("The folder of %q is missing. Nothing has reached it%s.", t.Name, since)
+		p.Hint = t.hint()
+		p.After = failingTold
 		return p, true
 	}
+
 	if t.Silent {
 		p.Text = fmt.Sprintf("%q does not answer. Nothing has reached it%s.", t.Name, since)
 		p.Hint = open.SilentHint
 		p.After = failingTold
 		return p, true
 	}
+
 	if !t.Here {
 		limit := awayTold
-		if !slices.ContainsFunc(st.Folders, func(f FolderStatus) bool { _, ok := savedAt(st, f.Name, now); return !ok }) {
+		allSaved := !slices.ContainsFunc(st.Folders, func(f FolderStatus) bool {
+			_, ok := savedAt(st, f.Name, now)
+			return !ok
+		})
+		if allSaved {
 			limit = awayCalm
 		}
-		p.ID, p.After = "away", limit // not "late", because the next backup after this time is not late
-		p.Text, p.Hint = fmt.Sprintf("%q has not been plugged in since %s.", t.Name, human.When(t.Seen, now)), t.hint()
+
+		// The ID is not "late", because the next backup after this time is not late.
+		p.ID = "away"
+		p.After = limit
+		p.Text = fmt.Sprintf("%q has not been plugged in since %s.", t.Name, human.When(t.Seen, now))
+		p.Hint = t.hint()
 		return p, true
 	}
+
 	for _, b := range t.Backups {
 		// A small folder may still fit on a full disk.
 		faultOfFolder := b.cause == "dump" || (t.works() && b.cause != "full")
 		if b.Failures == 0 || faultOfFolder {
 			continue
 		}
-		p.Kind, p.Cause, p.Hint, p.After = "failing", b.cause, b.Hint, failingTold
+		p.Kind = "failing"
+		p.Cause = b.cause
+		p.Hint = b.Hint
+		p.After = failingTold
 		p.Text = fmt.Sprintf("Nothing has reached %q%s: %s.", t.Name, since, b.Error)
 		if b.cause == "full" || b.cause == "read-only" {
 			p.Text = fmt.Sprintf("%q is %s%s.", t.Name, b.cause, elsewhere(st, now))
 		}
 		return p, true
 	}
+
 	for _, b := range t.Backups {
 		if b.State == "running" && now.Sub(b.moved) >= stuckTold {
-			p.Text, p.Hint, p.After = fmt.Sprintf("%q does not answer. Nothing has reached it%s.", t.Name, since), "Check its connection.", failingTold
+			p.Text = fmt.Sprintf("%q does not answer. Nothing has reached it%s.", t.Name, since)
+			p.Hint = "Check its connection."
+			p.After = failingTold
 			return p, true
 		}
 		if b.State == "running" || b.Failures > 0 || slices.Contains([]string{"paused", "schedule", "missing"}, b.Reason) {
 			continue
 		}
-		if p.After = quietTold; !b.Saved.IsZero() {
+		p.After = quietTold
+		if !b.Saved.IsZero() {
 			p.After = failingTold // the machine may have been off, and is catching up
 		}
 		if now.Sub(b.Saved) >= quietTold {
-			p.Text, p.Hint = fmt.Sprintf("Nothing has reached %q%s.", t.Name, since), "Start a backup: coffer backup"
+			p.Text = fmt.Sprintf("Nothing has reached %q%s.", t.Name, since)
+			p.Hint = "Start a backup: coffer backup"
 			return p, true
 		}
 	}
@@ -179,7 +206,9 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 			Hint: fmt.Sprintf("Get it back: coffer restore %s. If you no longer need it: coffer remove %[1]s", human.ShellWord(f.Path))}}
 	}
 	for _, t := range st.Targets {
-		i := slices.IndexFunc(t.Backups, func(b BackupStatus) bool { return b.Folder == f.Name && b.Failures > 0 && b.cause != "full" })
+		i := slices.IndexFunc(t.Backups, func(b BackupStatus) bool {
+			return b.Folder == f.Name && b.Failures > 0 && b.cause != "full"
+		})
 		if i < 0 {
 			continue
 		}
@@ -206,6 +235,7 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 		all = append(all, p)
 		break
 	}
+
 	if f.fault != "" {
 		all = append(all, Problem{Kind: "command", Folder: f.Name, General: "the command after a backup failed",
 			Text: fmt.Sprintf("The command after the backup of %s failed: %s.", f.Name, f.fault), Hint: "Run it: " + f.settings.After})
@@ -231,7 +261,9 @@ func busyProblem(f *FolderStatus, now time.Time) Problem {
 		p.Text = fmt.Sprintf("%s is written to all the time. Its last sound backup is of %s.", config.FolderName(f.busy.Path), human.When(f.busy.Version, now))
 	}
 	if dir := path.Dir(f.busy.Path); len(dir) > len(f.Path) && runtime.GOOS == "linux" {
-		p.Hint = fmt.Sprintf("Stop its app for a moment each night: coffer add %s --before 'systemctl stop APP' --after 'systemctl start APP' && coffer skip --folder %s %s",
+		const hint = "Stop its app for a moment each night: coffer add %s --before 'systemctl stop APP' " +
+			"--after 'systemctl start APP' && coffer skip --folder %s %s"
+		p.Hint = fmt.Sprintf(hint,
 			human.ShellWord(dir), human.ShellWord(f.Path), human.ShellWord(path.Join("/", dir[len(f.Path):])))
 	}
 	return p
@@ -240,11 +272,13 @@ func busyProblem(f *FolderStatus, now time.Time) Problem {
 // unwatched reports the folders that are not watched completely. They usually have the same cause.
 func unwatched(folders []FolderStatus) []Problem {
 	folders = slices.DeleteFunc(slices.Clone(folders), func(f FolderStatus) bool {
-		return f.Missing || f.Watch.Mode != "limited" && f.Watch.Mode != "failed"
+		incomplete := f.Watch.Mode == "limited" || f.Watch.Mode == "failed"
+		return f.Missing || !incomplete
 	})
 	if len(folders) == 0 {
 		return nil
 	}
+
 	names, w := folders[0].Name, folders[0].Watch
 	if more := len(folders) - 1; more > 0 {
 		names += " and " + human.Count(more, "other folder")
@@ -280,6 +314,7 @@ func (d *Daemon) tellProblems(st *Status) {
 	if changed || d.state.failed() != nil {
 		d.state.save()
 	}
+
 	for _, change := range []notify.Change{notify.Began, notify.Solved, notify.Reminder} {
 		about := news[change]
 		if len(about) == 0 {
@@ -310,12 +345,16 @@ func (d *Daemon) Alert(what, hint string) {
 }
 
 // note updates the known problems and returns what is new.
-func (s *state) note(found []Problem, now time.Duration, policy config.Notify) (news map[notify.Change][]Problem, changed bool) {
+func (s *state) note(
+	found []Problem, now time.Duration, policy config.Notify,
+) (news map[notify.Change][]Problem, changed bool) {
 	news = make(map[notify.Change][]Problem)
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	after, remind := time.Duration(policy.After), time.Duration(policy.Remind)
-	before, all := s.c.Problems, make(map[string]known)
+	before := s.c.Problems
+	all := make(map[string]known)
 	for _, p := range found {
 		k, old := before[p.ID]
 
@@ -326,8 +365,10 @@ func (s *state) note(found []Problem, now time.Duration, policy config.Notify) (
 			k.Problem.Since = time.Now().Round(0)
 		}
 		p.Since = k.Problem.Since
-		k.Problem, k.Gone = p, 0
+		k.Problem = p
+		k.Gone = 0
 		k.Once = p.Once
+
 		told := k.NotifiedAt != 0
 		due := p.Urgent || now-k.Since >= max(p.After, after)
 		switch {
@@ -340,6 +381,7 @@ func (s *state) note(found []Problem, now time.Duration, policy config.Notify) (
 		}
 		all[p.ID] = k
 	}
+
 	for id, k := range before {
 		if _, here := all[id]; here || k.NotifiedAt == 0 {
 			continue
@@ -353,6 +395,7 @@ func (s *state) note(found []Problem, now time.Duration, policy config.Notify) (
 			news[notify.Solved] = append(news[notify.Solved], k.Problem)
 		}
 	}
+
 	s.c.Problems = all
 	for _, list := range news {
 		slices.SortFunc(list, func(a, b Problem) int { return a.Since.Compare(b.Since) })
@@ -369,7 +412,8 @@ func (s *state) lasting(found []Problem, now time.Duration) (all []Problem) {
 		since := now
 		p.Since = time.Now().Round(0)
 		if k, ok := s.c.Problems[p.ID]; ok {
-			since, p.Since = k.Since, k.Problem.Since
+			since = k.Since
+			p.Since = k.Problem.Since
 		}
 		if p.Cause != "" || now-since >= p.After {
 			all = append(all, p)

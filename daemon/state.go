@@ -75,10 +75,12 @@ func (d *Daemon) loadState() {
 			old = contents{}
 		}
 	}
+
 	c := contents{Targets: make(map[string]*targetRecord), Problems: old.Problems, Owed: make(map[string]owed)}
 	maps.Copy(c.Targets, old.Targets)
 	maps.Copy(c.Owed, old.Owed)
 	d.state = &state{file: file, log: d.log, stamp: d.stamp, c: c}
+
 	now := d.c.clocks()
 	d.epoch = old.Clock + now.since(old.Written) - now.Up
 	d.pauseEnd.Store(int64(old.Pause))
@@ -149,7 +151,9 @@ func (s *state) write() {
 
 // stamp updates the values that change all the time: the clock, the pause and the disks.
 func (d *Daemon) stamp(c *contents) {
-	c.Written, c.Clock, c.Pause = d.c.clocks(), d.clock(), time.Duration(d.pauseEnd.Load())
+	c.Written = d.c.clocks()
+	c.Clock = d.clock()
+	c.Pause = time.Duration(d.pauseEnd.Load())
 	for _, t := range d.now.Load().targets {
 		t.see(c.target(t.c.Name))
 	}

@@ -98,15 +98,19 @@ type TargetStatus struct {
 
 // BackupStatus is the state of a folder at a target.
 type BackupStatus struct {
-	Folder   string           `json:"folder"`
-	State    string           `json:"state"` // "running", "retrying", "waiting" or "idle"
-	Saved    time.Time        `json:"saved,omitzero"`
-	Snapshot string           `json:"snapshot,omitempty"`
-	Changed  time.Time        `json:"changed,omitzero"` // the oldest change that is not saved
-	Waiting  int              `json:"waiting"`          // changed files; -1: unknown
-	Next     time.Time        `json:"next,omitzero"`
-	Reason   string           `json:"reason,omitempty"` // why a backup is planned: "scan", "change", "schedule", "retry"; or why none is: "paused", "away", "held", "missing"
-	Failures int              `json:"failures"`         // in a row
+	Folder   string    `json:"folder"`
+	State    string    `json:"state"` // "running", "retrying", "waiting" or "idle"
+	Saved    time.Time `json:"saved,omitzero"`
+	Snapshot string    `json:"snapshot,omitempty"`
+	Changed  time.Time `json:"changed,omitzero"` // the oldest change that is not saved
+	Waiting  int       `json:"waiting"`          // changed files; -1: unknown
+	Next     time.Time `json:"next,omitzero"`
+
+	// Reason says why a backup is planned: "scan", "change", "schedule", "retry"; or why none is: "paused", "away",
+	// "held", "missing".
+	Reason string `json:"reason,omitempty"`
+
+	Failures int              `json:"failures"` // in a row
 	Error    string           `json:"error,omitempty"`
 	Hint     string           `json:"hint,omitempty"`
 	Progress *report.Progress `json:"progress,omitempty"`
@@ -124,14 +128,23 @@ func (d *Daemon) Status() Status {
 	now := time.Now()
 	pause := d.pauseLeft()
 	st := Status{
-		Version: d.version, PID: os.Getpid(), Started: d.started, Host: d.Machine().Settings.Host,
-		Paused: pause > 0, Seq: d.events.last(),
-		Folders: []FolderStatus{}, Targets: []TargetStatus{}, Notified: notify.Channels(d.Machine().Settings), Hold: d.held.Load().(string),
-		now: now,
+		Version:  d.version,
+		PID:      os.Getpid(),
+		Started:  d.started,
+		Host:     d.Machine().Settings.Host,
+		Paused:   pause > 0,
+		Seq:      d.events.last(),
+		Folders:  []FolderStatus{},
+		Targets:  []TargetStatus{},
+		Notified: notify.Channels(d.Machine().Settings),
+		Hold:     d.held.Load().(string),
+		now:      now,
 	}
+
 	if st.Paused && pause != untilResumed {
 		st.PausedUntil = now.Add(pause)
 	}
+
 	parts := d.now.Load()
 	for _, t := range parts.targets {
 		t.look()
@@ -144,8 +157,12 @@ func (d *Daemon) Status() Status {
 			st.Targets[i].NewKey = newKeyProgress(s.Backups, now)
 			continue
 		}
+
 		newest := time.Time{}
-		for i, b := range slices.DeleteFunc(slices.Clone(s.Backups), func(b BackupStatus) bool { return b.Reason == "missing" }) {
+		present := slices.DeleteFunc(slices.Clone(s.Backups), func(b BackupStatus) bool {
+			return b.Reason == "missing"
+		})
+		for i, b := range present {
 			if i == 0 || b.Saved.Before(s.Saved) {
 				s.Saved = b.Saved
 			}
@@ -155,9 +172,11 @@ func (d *Daemon) Status() Status {
 		}
 		st.Targets = append(st.Targets, s)
 	}
+
 	for _, f := range parts.folders {
 		st.Folders = append(st.Folders, f.status(parts.jobs))
 	}
+
 	st.Problems = d.state.lasting(d.problems(&st, now.Round(0)), d.clock())
 	st.Headline = Verdict(&st)
 	return st
@@ -186,7 +205,11 @@ func (f *folder) status(jobs []*job) FolderStatus {
 	for _, j := range jobs {
 		j.mu.Lock()
 		if r := j.record; j.f == f && r.Saved.After(s.Saved) {
-			s.Saved, s.Files, s.Bytes, s.Unreadable, s.busy = r.Saved, r.Files, r.Bytes, r.Unreadable, r.Busy
+			s.Saved = r.Saved
+			s.Files = r.Files
+			s.Bytes = r.Bytes
+			s.Unreadable = r.Unreadable
+			s.busy = r.Busy
 			s.inUse = r.InUse
 			s.InCloud = r.InCloud
 		}
@@ -200,12 +223,16 @@ func (t *target) status() TargetStatus {
 	t.d.state.read(func(c *contents) {
 		r := c.target(t.c.Name)
 		t.see(r)
-		s.Seen, s.Free, s.Size = r.Seen, r.Free, r.Size
+		s.Seen = r.Seen
+		s.Free = r.Free
+		s.Size = r.Size
 	})
+
 	soon, held := t.expectsWork(), t.held()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.Here, s.Busy = t.here, t.working > 0 || soon
+	s.Here = t.here
+	s.Busy = t.working > 0 || soon
 	s.Silent = t.silent
 	s.Locked = t.c.Disk != "" && !t.here && !t.connected && disk.AnyLocked()
 	if t.refused {
@@ -219,6 +246,7 @@ func (j *job) status(now time.Time) BackupStatus {
 	wait, reason := j.due(now)
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	r := j.record
 	if reason == "missing" { // this is a problem of the folder, not a failure of the target
 		r.failed = failed{}
@@ -229,21 +257,29 @@ func (j *job) status(now time.Time) BackupStatus {
 		Reason: reason, Failures: r.Failures, Error: r.Error, Hint: r.Hint,
 		cause: r.Cause, used: r.Used,
 	}
+
 	due := j.changes.due()
 	if wait < never/2 {
 		s.Next = now.Add(max(wait, 0))
 	}
+
 	switch {
 	case j.turn != nil:
-		s.State, s.Progress, s.began, s.moved, s.byHand = "running", j.turn.progress, j.turn.began, j.turn.moved, j.turn.byHand
+		s.State = "running"
+		s.Progress = j.turn.progress
+		s.began = j.turn.began
+		s.moved = j.turn.moved
+		s.byHand = j.turn.byHand
 		s.Changed = earliest(s.Changed, j.turn.saving.oldest())
 		due = earliest(due, j.turn.saving.due())
-		s.Next, s.Reason = time.Time{}, ""
+		s.Next = time.Time{}
+		s.Reason = ""
 	case r.Failures > 0:
 		s.State = "retrying"
 	case !s.Changed.IsZero(), !j.scanAt.After(now):
 		s.State = "waiting"
 	}
+
 	s.overdue = due.Add(2 * j.changes.maxWait)
 	if s.Changed.IsZero() && !j.scanAt.After(now) {
 		s.Waiting = -1 // the service has not watched all the time since the last backup

@@ -30,18 +30,21 @@ func (d *Daemon) watchConditions() error {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	saved := time.Now()
+
 	for {
 		now := d.now.Load()
 		for _, j := range now.jobs {
 			j.saved() // waits for ever if the service is stuck
 		}
-		up, awake := d.clock(), time.Now()
+		up := d.clock()
+		awake := time.Now()
 		d.pulse.Beat()
 		select {
 		case <-d.ctx.Done():
 			return nil
 		case <-tick.C:
 		}
+
 		d.lookAtPower(d.Machine())
 		for _, t := range now.targets {
 			if why := t.hold(); why != "" {
@@ -52,12 +55,14 @@ func (d *Daemon) watchConditions() error {
 			}
 			t.held() // after a command, the user may wait to be told that the disk can be unplugged
 		}
+
 		if slept := d.clock() - up - time.Since(awake); slept >= sleepLimit { // time.Since does not include sleep
 			d.log.Info("machine slept", zap.Duration("for", slept))
 			for _, t := range now.targets { // another operating system may have changed the files
 				t.catchUp(jitter(afterSleep, 2))
 			}
 		}
+
 		d.wakeAll()
 		if time.Since(saved) >= saveEvery {
 			saved = time.Now()

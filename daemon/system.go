@@ -51,9 +51,18 @@ type Env interface {
 }
 
 var realSystem = system{
-	plan: planFor, clocks: readClocks, hold: power.Hold, shell: apps.RunShell, tell: (*notify.Notifier).Tell,
-	disks: disk.List, watchDisks: disk.Watch, flush: disk.Flush, device: disk.Device, mount: udisks.Mount, missing: missing,
-	ping: (*notify.Notifier).Ping,
+	plan:       planFor,
+	clocks:     readClocks,
+	disks:      disk.List,
+	watchDisks: disk.Watch,
+	flush:      disk.Flush,
+	device:     disk.Device,
+	mount:      udisks.Mount,
+	missing:    missing,
+	hold:       power.Hold,
+	shell:      apps.RunShell,
+	tell:       (*notify.Notifier).Tell,
+	ping:       (*notify.Notifier).Ping,
 }
 
 // missing reports whether path does not exist. It does not ask a network disk, which may hang.

@@ -66,7 +66,14 @@ type target struct {
 
 func newTarget(d *Daemon, c targetPlan, at store) *target {
 	d.state.forgetReplaced(c)
-	t := &target{d: d, c: c, places: make(chan struct{}, places), long: make(chan struct{}, 1), here: c.Disk == "", flushed: true}
+	t := &target{
+		d:       d,
+		c:       c,
+		places:  make(chan struct{}, places),
+		long:    make(chan struct{}, 1),
+		here:    c.Disk == "",
+		flushed: true,
+	}
 	t.at.Store(at)
 	t.settle()
 	if disks, err := d.c.disks(); err == nil && c.Disk != "" {
@@ -136,6 +143,7 @@ func (d *Daemon) lookForDisks() {
 		d.log.Warn("cannot list the disks", zap.Error(err))
 		return
 	}
+
 	for _, t := range d.now.Load().targets {
 		if t.c.Disk == "" {
 			continue
@@ -147,6 +155,7 @@ func (d *Daemon) lookForDisks() {
 		if !changed {
 			continue
 		}
+
 		if t.isHere() {
 			t.returned()
 			continue
@@ -182,7 +191,9 @@ func (t *target) doubt() {
 // itself.
 func (t *target) lostData(byHand bool) {
 	if !byHand {
-		t.d.news(fmt.Sprintf("%q has lost data. coffer saves your files again, but older backups may be damaged: coffer check --repair", t.c.Name))
+		const text = "%q has lost data. coffer saves your files again, but older backups may be damaged: " +
+			"coffer check --repair"
+		t.d.news(fmt.Sprintf(text, t.c.Name))
 	}
 	t.catchUp(0)
 }
@@ -219,6 +230,7 @@ func (t *target) look() {
 		t.looking.Unlock()
 		return
 	}
+
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -301,14 +313,21 @@ func (t *target) lookFor(disks []disk.Disk) bool {
 	i := slices.IndexFunc(disks, t.on)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
 	before := t.here
-	if t.here = i >= 0; t.here {
-		t.disk, t.connected, t.refused = disks[i], true, false
+	t.here = i >= 0
+	if t.here {
+		t.disk = disks[i]
+		t.connected = true
+		t.refused = false
 	}
+
 	if t.here == before {
 		return false
 	}
-	t.told, t.flushed, t.came = false, true, time.Time{}
+	t.told = false
+	t.flushed = true
+	t.came = time.Time{}
 	if t.here {
 		t.came = time.Now()
 	}
@@ -322,7 +341,8 @@ func (t *target) appeared() bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	fresh := connected && !t.connected
-	if t.connected = connected; !connected {
+	t.connected = connected
+	if !connected {
 		t.refused = false
 	}
 	return fresh
@@ -365,31 +385,42 @@ func (t *target) use() (done func()) {
 	t.working++
 	t.flushed = false
 	t.mu.Unlock()
-	return func() {
-		t.mu.Lock()
-		t.working--
-		idle, path, came := t.working == 0 && t.here, t.disk.Path, t.came
-		t.mu.Unlock()
-		if !idle || t.c.Disk == "" {
-			return
-		}
-		if err := t.d.c.flush(path); err != nil {
-			t.d.log.Warn("the disk is not safe to remove", zap.String("target", t.c.Name), zap.Error(err))
-			return
-		}
-		t.d.lookForDisks() // the free space has changed
-		held, _ := t.store().Held()
-		complete := !held && !came.IsZero() && t.savedSince(came) && !t.expectsWork()
-		t.mu.Lock()
-		t.flushed = t.working == 0 // otherwise, other work has begun
-		tell := t.flushed && complete && !t.came.IsZero()
-		if tell {
-			t.came = time.Time{}
-		}
-		t.mu.Unlock()
-		if tell {
-			t.d.news(fmt.Sprintf("Done. You can unplug %q.", t.c.Name))
-		}
+	return t.endUse
+}
+
+// endUse ends a use of the target. After the last one, it flushes the disk, and tells the user if it can be unplugged.
+func (t *target) endUse() {
+	t.mu.Lock()
+	t.working--
+	idle := t.working == 0 && t.here
+	path := t.disk.Path
+	came := t.came
+	t.mu.Unlock()
+	if !idle || t.c.Disk == "" {
+		return
+	}
+
+	if err := t.d.c.flush(path); err != nil {
+		t.d.log.Warn("the disk is not safe to remove", zap.String("target", t.c.Name), zap.Error(err))
+		return
+	}
+
+	// The free space has changed.
+	t.d.lookForDisks()
+	held, _ := t.store().Held()
+	complete := !held && !came.IsZero() && t.savedSince(came) && !t.expectsWork()
+
+	t.mu.Lock()
+	// Other work may have begun meanwhile.
+	t.flushed = t.working == 0
+	tell := t.flushed && complete && !t.came.IsZero()
+	if tell {
+		t.came = time.Time{}
+	}
+	t.mu.Unlock()
+
+	if tell {
+		t.d.news(fmt.Sprintf("Done. You can unplug %q.", t.c.Name))
 	}
 }
 
@@ -404,11 +435,15 @@ func (t *target) held() bool {
 	ended := !held && !last.Equal(t.released)
 	t.mu.Unlock()
 	if ended {
-		done, flushed := t.use(), make(chan struct{})
+		done := t.use()
+		flushed := make(chan struct{})
 		t.mu.Lock()
 		t.released = last // only now, or a concurrent call would find the disk safe to remove
 		t.mu.Unlock()
-		go func() { done(); close(flushed) }()
+		go func() {
+			done()
+			close(flushed)
+		}()
 		select {
 		case <-flushed:
 		case <-time.After(lookLimit):
@@ -471,6 +506,7 @@ func (t *target) makeRoom(forLong bool) {
 	if forLong {
 		age = longBackup
 	}
+
 	var longest *job
 	for _, j := range t.jobs() {
 		ran, long, stopping := j.running()
@@ -481,7 +517,8 @@ func (t *target) makeRoom(forLong bool) {
 		case j.rereadsAll():
 			// Its next turn would start from the first file.
 		case ran >= age:
-			longest, age = j, ran
+			longest = j
+			age = ran
 		}
 	}
 	if longest != nil {
@@ -494,6 +531,8 @@ func (t *target) see(r *targetRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.c.Disk != "" && (t.here || r.Seen.IsZero()) {
-		r.Seen, r.Free, r.Size = time.Now().Round(0), t.disk.Free, t.disk.Size
+		r.Seen = time.Now().Round(0)
+		r.Free = t.disk.Free
+		r.Size = t.disk.Size
 	}
 }

@@ -70,8 +70,13 @@ func (t *target) tasks() []upkeep.Task {
 // record returns the record of a task. It plans a new task, and one whose interval has become shorter.
 func (t *target) record(task upkeep.Task) (r taskRecord) {
 	t.d.state.read(func(c *contents) {
-		all, now, known := c.target(t.c.Name).Tasks, t.d.clock(), false
-		if r, known = all[task.Name]; !known { // check a new target soon
+		all := c.target(t.c.Name).Tasks
+		now := t.d.clock()
+
+		var known bool
+		r, known = all[task.Name]
+		if !known {
+			// A new target is checked soon.
 			r.Due = now + jitter(task.Every/10, 2)
 		}
 		r.Due = min(r.Due, now+task.Every+task.Every/10)
@@ -134,11 +139,14 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	}
 	defer release()
 
-	defer t.work()()
+	done := t.work()
+	defer done()
+
 	r := t.record(task)
 	ctx, cancel := context.WithCancelCause(upstream.LongTask(ctx))
 	defer cancel(nil)
 	t.setTask(task.Name, cancel)
+
 	log := t.d.log.With(zap.String("task", task.Name), zap.String("target", t.c.Name))
 	log.Info("task began")
 	began := time.Now()
@@ -148,8 +156,10 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 		t.found(false)
 		cancel(err)
 	}
+
 	e := Event{Kind: TaskDone, Task: task.Name, Target: t.c.Name, Result: result.Text, Took: time.Since(began)}
-	now, wait := time.Now().Round(0), jitter(task.Every, 10)
+	now := time.Now().Round(0)
+	wait := jitter(task.Every, 10)
 	switch {
 	case err == nil:
 		r.reached(result.Part, true)
@@ -166,7 +176,10 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	default:
 		before := r.failed
 		soon := r.add(err)
-		r.LastRun, e.Kind, e.Error, e.Hint = now, TaskFailed, r.Error, r.Hint
+		r.LastRun = now
+		e.Kind = TaskFailed
+		e.Error = r.Error
+		e.Hint = r.Hint
 		if r.Found {
 			r.reached(result.Part, false)
 		} else {
@@ -180,6 +193,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 		}
 		log.Warn("task failed", zap.Error(err), zap.String("hint", e.Hint))
 	}
+
 	if e.Kind != TaskStopped {
 		r.Due = t.d.clock() + wait
 		t.d.state.change(func(c *contents) { c.target(t.c.Name).Tasks[task.Name] = r })
@@ -248,6 +262,7 @@ func (t *target) taskStatus() []TaskStatus {
 	t.mu.Lock()
 	running, settled := t.task, t.settled
 	t.mu.Unlock()
+
 	all := []TaskStatus{}
 	for _, task := range t.tasks() {
 		r := t.record(task)

@@ -27,7 +27,8 @@ func (h Headline) String() string {
 // Sign returns the mark in front of the headline: ✓ done, ↻ busy, ○ waiting, ‖ paused,
 // ! needs attention.
 func (h Headline) Sign() string {
-	return map[string]string{"ok": "✓", "busy": "↻", "waiting": "○", "paused": "‖", "problem": "!", "empty": "○"}[h.State]
+	signs := map[string]string{"ok": "✓", "busy": "↻", "waiting": "○", "paused": "‖", "problem": "!", "empty": "○"}
+	return signs[h.State]
 }
 
 // Level says how safe the files are. Its number is the value of the metric coffer_verdict.
@@ -99,7 +100,8 @@ func busyHeadline(st *Status, now time.Time) (h Headline, busy bool) {
 	longest := time.Duration(-1)
 	for _, t := range st.Targets {
 		for _, b := range t.Backups {
-			if b.State != "running" || !b.byHand && now.Sub(b.began) < shortTurn {
+			tooShort := !b.byHand && now.Sub(b.began) < shortTurn
+			if b.State != "running" || tooShort {
 				continue
 			}
 			if one, left := progressHeadline(b, now); left > longest {
@@ -152,8 +154,10 @@ func restingHeadline(st *Status, now time.Time) Headline {
 
 	h := Headline{State: "ok", Text: "Everything is backed up", Detail: human.Ago(oldest, now)}
 	if i := slices.IndexFunc(st.Targets, func(t TargetStatus) bool { return !t.hasAny() }); i >= 0 {
-		t := &st.Targets[i] // after a recovery, it has the backups of the old machine, so do not call it empty
-		if h.Detail += fmt.Sprintf("; %q waits for its first backup from this machine", t.Name); !t.Here {
+		// After a recovery, it has the backups of the old machine, so do not call it empty.
+		t := &st.Targets[i]
+		h.Detail += fmt.Sprintf("; %q waits for its first backup from this machine", t.Name)
+		if !t.Here {
 			h.Hint = t.hint()
 		}
 	}
@@ -221,20 +225,27 @@ func waitingHeadline(st *Status, folder string, now time.Time) Headline {
 			}
 		}
 	}
+
 	h := Headline{State: "waiting", Text: "A backup starts in a moment"}
-	switch planned := !next.Next.IsZero(); {
+	planned := !next.Next.IsZero()
+	switch {
 	case planned && next.Next.Sub(now) < time.Minute:
 	case planned:
-		h.Text, h.Hint = "The next backup is at "+human.Until(next.Next, now), "Start it now: coffer backup"
+		h.Text = "The next backup is at " + human.Until(next.Next, now)
+		h.Hint = "Start it now: coffer backup"
 	case away != nil && away.missing():
-		h.Text, h.Hint = fmt.Sprintf("The folder of %q is missing", away.Name), away.hint()
+		h.Text = fmt.Sprintf("The folder of %q is missing", away.Name)
+		h.Hint = away.hint()
 	case away != nil:
-		h.Text, h.Hint = fmt.Sprintf("%s waiting for %q", filesWaiting(away), away.Name), away.hint()
-		if h.Detail = "which is not mounted"; away.Mount == "" {
+		h.Text = fmt.Sprintf("%s waiting for %q", filesWaiting(away), away.Name)
+		h.Hint = away.hint()
+		h.Detail = "which is not mounted"
+		if away.Mount == "" {
 			h.Detail = away.Presence() + " since " + human.When(away.Seen, now)
 		}
 	case st.Hold != "":
-		h.Text, h.Hint = "Backups wait: "+st.Hold, "Start one now: coffer backup"
+		h.Text = "Backups wait: " + st.Hold
+		h.Hint = "Start one now: coffer backup"
 	}
 	if next.Error != "" {
 		h.Hint = "The last one failed: " + next.Error
@@ -246,7 +257,8 @@ func waitingHeadline(st *Status, folder string, now time.Time) Headline {
 func filesWaiting(t *TargetStatus) string {
 	sum, unknown := 0, false
 	for _, b := range t.Backups {
-		sum, unknown = sum+b.Waiting, unknown || b.Waiting < 0
+		sum = sum + b.Waiting
+		unknown = unknown || b.Waiting < 0
 	}
 	switch {
 	case sum == 0 || unknown:

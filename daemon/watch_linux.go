@@ -101,6 +101,7 @@ func (w *watcher) sync() {
 	if lost {
 		w.close() // after a missed rename, watches have wrong names
 	}
+
 	if config.OnShare(w.f.c.Path) { // it may hang, and the system reports only the changes of this machine
 		w.close()
 		w.report(nil)
@@ -110,8 +111,10 @@ func (w *watcher) sync() {
 		w.report(err)
 		return
 	}
+
 	w.most = w.quota()
 	w.findMounts()
+
 	before := w.dirs
 	w.dirs = make(map[string]inode, len(before))
 	clear(w.paths)
@@ -123,6 +126,7 @@ func (w *watcher) sync() {
 			_ = w.fs.Remove(dir) // the directory was removed, or is excluded now
 		}
 	}
+
 	w.report(nil)
 	if lost {
 		w.f.changed(everything, written) // all jobs have missed the changes since close
@@ -181,13 +185,17 @@ func (w *watcher) open() error {
 	if err != nil {
 		return err
 	}
+
 	w.root, w.only = w.f.c.Path, ""
 	if !info.IsDir() {
-		if w.root, err = filepath.EvalSymlinks(w.root); err != nil { // a backup follows a link to a file
+		// A backup follows a link to a file.
+		w.root, err = filepath.EvalSymlinks(w.root)
+		if err != nil {
 			return err
 		}
 		w.root, w.only = filepath.Dir(w.root), filepath.Base(w.root)
 	}
+
 	w.device = device(info)
 	if w.fs != nil {
 		return nil
@@ -196,6 +204,7 @@ func (w *watcher) open() error {
 	if err != nil {
 		return err
 	}
+
 	// Receive errors in another goroutine than events. fsnotify holds a lock while it sends an error, and handling an
 	// event needs the same lock.
 	go func(errs <-chan error) {
@@ -226,14 +235,17 @@ func (w *watcher) report(err error) {
 	st := WatchStatus{Mode: "watching", Directories: len(w.dirs)}
 	switch {
 	case err != nil:
-		st.Mode, st.Error = "failed", err.Error()
+		st.Mode = "failed"
+		st.Error = err.Error()
 		if errors.Is(err, syscall.EMFILE) {
 			st.Hint = "sudo sysctl fs.inotify.max_user_instances=512"
 		}
 	case w.fs == nil:
 		st.Mode = "off"
 	case w.limited:
-		st.Mode, st.Error, st.Hint = "limited", limitError, limitHint
+		st.Mode = "limited"
+		st.Error = limitError
+		st.Hint = limitHint
 	}
 	w.f.mu.Lock()
 	w.f.watch = st
@@ -259,6 +271,7 @@ func (w *watcher) run(ctx context.Context) {
 			events = w.fs.Events
 		}
 		w.mu.Unlock()
+
 		select {
 		case <-ctx.Done():
 			return
@@ -294,6 +307,7 @@ func (w *watcher) handle(e fsnotify.Event) {
 	if e.Op == 0 {
 		return
 	}
+
 	path := filepath.Clean(e.Name)
 	w.mu.Lock()
 	root, only := w.root, w.only
@@ -404,7 +418,8 @@ func (w *watcher) add(top string) {
 			return
 		}
 		if err != nil {
-			backupReports := errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, os.ErrPermission)
+			backupReports := errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) ||
+				errors.Is(err, os.ErrPermission)
 			if !backupReports && !errors.Is(err, errSecondPath) {
 				w.f.d.log.Warn("watching", zap.String("folder", w.f.c.Name), zap.Error(err))
 			}
@@ -491,6 +506,7 @@ func (w *watcher) list(dir string, queue []string) []string {
 	if err != nil {
 		return queue
 	}
+
 	for {
 		entries, err := f.ReadDir(1024)
 		for _, e := range entries {
@@ -499,8 +515,14 @@ func (w *watcher) list(dir string, queue []string) []string {
 			if !e.IsDir() || !ok || w.shares[full] || w.f.ignore.Match(rel, true) || isZFSControl(full) {
 				continue
 			}
+
 			info, err := e.Info()
-			if err != nil || w.f.c.Options.OneFileSystem && device(info) != w.device || device(info) != device(self) && osfs.Snapshots(full, device(info)) {
+			if err != nil {
+				continue
+			}
+			leavesFileSystem := w.f.c.Options.OneFileSystem && device(info) != w.device
+			isMountPoint := device(info) != device(self)
+			if leavesFileSystem || (isMountPoint && osfs.Snapshots(full, device(info))) {
 				continue
 			}
 			queue = append(queue, full)

@@ -37,6 +37,7 @@ func (w *watcher) sync() {
 	}
 	defer w.stop() // after the new watch has begun, so that no change falls in between
 	w.stop = func() {}
+
 	t, err := watchTree(w.f.c.Path)
 	st := WatchStatus{Mode: "watching", Directories: 1}
 	if err != nil {
@@ -44,8 +45,13 @@ func (w *watcher) sync() {
 	} else {
 		var reading sync.WaitGroup
 		reading.Go(func() { w.read(t) })
-		w.stop = func() { t.cancel(); reading.Wait(); t.close() }
+		w.stop = func() {
+			t.cancel()
+			reading.Wait()
+			t.close()
+		}
 	}
+
 	w.f.mu.Lock()
 	w.f.watch = st
 	w.f.mu.Unlock()
@@ -68,10 +74,12 @@ func (w *watcher) read(t *treeWatch) {
 	for {
 		var n uint32
 		err := windows.GetOverlappedResult(t.dir, &t.request, &n, true)
-		if errors.Is(err, windows.ERROR_NOTIFY_ENUM_DIR) || err == nil && n == 0 {
+		overflowed := errors.Is(err, windows.ERROR_NOTIFY_ENUM_DIR) || (err == nil && n == 0)
+		if overflowed {
 			w.f.overflowed()
 			err, n = nil, 0
 		}
+
 		for at := uint32(0); err == nil && at < n; {
 			e := (*windows.FileNotifyInformation)(unsafe.Add(unsafe.Pointer(&t.buffer), at))
 			w.handle(t, windows.UTF16ToString(unsafe.Slice(&e.FileName, e.FileNameLength/2)), e.Action)
@@ -83,6 +91,7 @@ func (w *watcher) read(t *treeWatch) {
 		if err == nil {
 			continue
 		}
+
 		if !errors.Is(err, windows.ERROR_OPERATION_ABORTED) {
 			w.f.d.log.Warn("watching", zap.String("folder", w.f.c.Name), zap.Error(err))
 			w.f.changed(everything, written) // the scan starts another watch
@@ -102,6 +111,7 @@ func (w *watcher) handle(t *treeWatch, name string, action uint32) {
 		}
 		return
 	}
+
 	full := filepath.Join(t.root, name)
 	info, err := os.Lstat(full)
 	dir := err == nil && info.IsDir()
@@ -109,6 +119,7 @@ func (w *watcher) handle(t *treeWatch, name string, action uint32) {
 		return
 	}
 	w.f.d.metrics.events.Inc()
+
 	switch {
 	case shortName.MatchString(name):
 		w.f.changed(everything, written)
@@ -142,6 +153,7 @@ func watchTree(path string) (*treeWatch, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	t := &treeWatch{root: path}
 	if !info.IsDir() {
 		t.root, t.only = filepath.Split(path)
@@ -150,13 +162,16 @@ func watchTree(path string) (*treeWatch, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	const share = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
 	t.dir, err = windows.CreateFile(name, windows.FILE_LIST_DIRECTORY, share, nil, windows.OPEN_EXISTING,
 		windows.FILE_FLAG_BACKUP_SEMANTICS|windows.FILE_FLAG_OVERLAPPED, 0)
 	if err != nil {
 		return nil, err
 	}
-	if t.request.HEvent, err = windows.CreateEvent(nil, 1, 0, nil); err == nil {
+
+	t.request.HEvent, err = windows.CreateEvent(nil, 1, 0, nil)
+	if err == nil {
 		err = t.ask()
 	}
 	if err != nil {
@@ -173,9 +188,12 @@ func (t *treeWatch) ask() error {
 	if t.cancelled {
 		return windows.ERROR_OPERATION_ABORTED
 	}
-	const what = windows.FILE_NOTIFY_CHANGE_FILE_NAME | windows.FILE_NOTIFY_CHANGE_DIR_NAME | windows.FILE_NOTIFY_CHANGE_SIZE |
-		windows.FILE_NOTIFY_CHANGE_LAST_WRITE
-	return windows.ReadDirectoryChanges(t.dir, (*byte)(unsafe.Pointer(&t.buffer)), uint32(unsafe.Sizeof(t.buffer)), t.only == "", what, nil, &t.request, 0)
+
+	const what = windows.FILE_NOTIFY_CHANGE_FILE_NAME | windows.FILE_NOTIFY_CHANGE_DIR_NAME |
+		windows.FILE_NOTIFY_CHANGE_SIZE | windows.FILE_NOTIFY_CHANGE_LAST_WRITE
+	buffer := (*byte)(unsafe.Pointer(&t.buffer))
+	recursive := t.only == ""
+	return windows.ReadDirectoryChanges(t.dir, buffer, uint32(unsafe.Sizeof(t.buffer)), recursive, what, nil, &t.request, 0)
 }
 
 // cancel ends the current request and all later ones with ERROR_OPERATION_ABORTED.

@@ -60,7 +60,8 @@ func (k keeper) checkPart(ctx context.Context, t *machine.Target, repos []*machi
 		if err != nil {
 			return "", err
 		}
-		return fmt.Sprintf("%s checked, %s read back", human.Count(r.Snapshots, "backup"), human.Size(r.Bytes)), k.sound(r)
+		text := fmt.Sprintf("%s checked, %s read back", human.Count(r.Snapshots, "backup"), human.Size(r.Bytes))
+		return text, k.sound(r)
 	}
 	text, err := visit(ctx, repos, check, check)
 

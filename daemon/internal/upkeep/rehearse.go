@@ -60,7 +60,9 @@ func (k keeper) rehearse(ctx context.Context, repo *backup.Repo) (string, error)
 	}
 	defer os.RemoveAll(k.rehearsal(repo))
 
-	files, bad, dumps := 0, 0, ""
+	files := 0
+	bad := 0
+	dumps := ""
 	for _, folder := range k.Folders {
 		s := newest[folder.Name]
 		if s == nil {
@@ -70,7 +72,9 @@ func (k keeper) rehearse(ctx context.Context, repo *backup.Repo) (string, error)
 		if err != nil {
 			return "", fmt.Errorf("rehearsing a restore of %s: %w", folder.Name, err)
 		}
-		files, bad = files+n, bad+wrong
+		files += n
+		bad += wrong
+
 		if server, ok := apps.Of(folder); ok && s.File() != "" {
 			result, err := rehearseDump(ctx, repo, s, server)
 			if err != nil {
@@ -141,10 +145,12 @@ func (k keeper) rehearseFolder(ctx context.Context, repo *backup.Repo, s *snapsh
 	if err != nil || len(samples) == 0 {
 		return 0, 0, err
 	}
+
 	o := restore.Options{To: filepath.Join(k.rehearsal(repo), s.ID), Verify: true}
 	for _, x := range samples {
 		o.Paths = append(o.Paths, x.name)
 	}
+
 	r, err := repo.Restore(ctx, s, o)
 	if err != nil {
 		return 0, 0, err
@@ -152,6 +158,7 @@ func (k keeper) rehearseFolder(ctx context.Context, repo *backup.Repo, s *snapsh
 	for _, f := range r.Failed {
 		k.log.Error("rehearsal: not restored", zap.String("file", f.Path), zap.String("error", f.Err))
 	}
+
 	for _, x := range samples {
 		if err := compare(filepath.Join(o.To, x.name), filepath.Join(s.TopDir(), x.name), x.entry); err != nil {
 			bad++
@@ -185,7 +192,9 @@ func descend(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (samp
 	name := ""
 	for {
 		all, err := repo.List(ctx, s, name)
-		all = slices.DeleteFunc(all, func(e *snapshot.Child) bool { return e.Missing || e.Type != "file" && !e.Dir() })
+		all = slices.DeleteFunc(all, func(e *snapshot.Child) bool {
+			return e.Missing || (e.Type != "file" && !e.Dir())
+		})
 		if len(all) == 0 {
 			return sample{}, false, err
 		}
@@ -206,19 +215,24 @@ func compare(restored, original string, e snapshot.Entry) error {
 	if info.Size() != e.Size || !info.ModTime().Equal(e.ModTime) || uint32(info.Mode().Perm()) != e.Mode&0o777 {
 		return fmt.Errorf("restored with %d bytes of %v, mode %v; want %d of %v, %#o", info.Size(), info.ModTime(), info.Mode(), e.Size, e.ModTime, e.Mode)
 	}
+
 	if info, err := os.Lstat(original); err != nil || !info.Mode().IsRegular() || osfs.InCloud(original) {
 		return nil
 	}
-	dir, err := os.OpenRoot(filepath.Dir(original)) // on Windows, users can still rename a file that is opened in this way
+
+	// On Windows, users can still rename a file that is opened in this way.
+	dir, err := os.OpenRoot(filepath.Dir(original))
 	if err != nil {
 		return nil
 	}
 	defer dir.Close()
-	h, err := dir.OpenFile(filepath.Base(original), os.O_RDONLY|syscall.O_NONBLOCK, 0) // O_NONBLOCK, because it may have become a FIFO
+	// O_NONBLOCK, because it may have become a FIFO.
+	h, err := dir.OpenFile(filepath.Base(original), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil // it was deleted, or its permissions have changed
 	}
 	defer h.Close()
+
 	unchanged := func() bool {
 		info, err := h.Stat()
 		return err == nil && info.Mode().IsRegular() && info.Size() == e.Size && info.ModTime().Equal(e.ModTime)
@@ -226,6 +240,7 @@ func compare(restored, original string, e snapshot.Entry) error {
 	if !unchanged() {
 		return nil
 	}
+
 	was, err := os.ReadFile(restored)
 	now, err2 := io.ReadAll(io.LimitReader(h, e.Size+1))
 	if err := errors.Join(err, err2); err != nil {

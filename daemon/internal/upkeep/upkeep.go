@@ -114,7 +114,9 @@ func visit(ctx context.Context, repos []*machine.Repository, inUse, others step)
 		} else if others != nil {
 			_, e = others(ctx, r.Repo)
 		}
-		if err == nil || errors.As(e, new(Damage)) { // a failure in one repository must not hide damage in another
+
+		// A failure in one repository must not hide damage in another.
+		if err == nil || errors.As(e, new(Damage)) {
 			err = e
 		}
 	}
@@ -123,7 +125,8 @@ func visit(ctx context.Context, repos []*machine.Repository, inUse, others step)
 
 // clean deletes the backups that no rule keeps, and frees their space. The settings call this task "prune".
 func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
-	forgotten, keep := 0, machine.Keep(k.Keep)
+	forgotten := 0
+	keep := machine.Keep(k.Keep)
 	pins := k.pins(ctx)
 	for _, folder := range k.Folders {
 		if keep.Empty() {
@@ -135,11 +138,14 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		}
 		forgotten += len(r.Removed)
 	}
+
 	if _, err := repo.Snapshots(ctx); err == nil {
-		if deleted, _ := repo.Deleted(); len(deleted) > 0 { // a prune would end the chance to bring them back
+		// A prune would end the chance to bring them back.
+		if deleted, _ := repo.Deleted(); len(deleted) > 0 {
 			return "no space was freed, because another machine has deleted backups", repo.Relock(ctx)
 		}
 	}
+
 	r, err := repo.Prune(ctx, maintenance.PruneOptions{})
 	if errors.Is(err, snapshot.ErrRollback) || errors.Is(err, snapshot.ErrBadSnapshot) {
 		err = damage(err, "See what is missing: coffer check")
@@ -158,11 +164,14 @@ func (k keeper) sound(r maintenance.CheckReport) error {
 		}
 		k.log.Error("damage", zap.String("object", p.Object), zap.String("error", p.Err), zap.Int("touches", len(p.Touches)))
 	}
+
 	switch {
 	case len(r.Problems) > 0:
-		return damage(fmt.Errorf("%s damaged or missing", isAre(len(r.Problems), "object")), "Repair them: coffer check --repair")
+		err := fmt.Errorf("%s damaged or missing", isAre(len(r.Problems), "object"))
+		return damage(err, "Repair them: coffer check --repair")
 	case len(r.Rollbacks) > 0:
-		return damage(errors.New("some earlier backups have disappeared"), "Is it the right disk? To accept the loss: coffer check --accept")
+		err := errors.New("some earlier backups have disappeared")
+		return damage(err, "Is it the right disk? To accept the loss: coffer check --accept")
 	}
 	return nil
 }
