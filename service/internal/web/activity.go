@@ -50,7 +50,8 @@ func (w *Web) activity(*http.Request) (page, error) {
 		if i := slices.IndexFunc(*day, l.sameBackup); i >= 0 {
 			(*day)[i].Targets = append((*day)[i].Targets, e.Target)
 		} else {
-			*day, n = append(*day, l), n+1
+			*day = append(*day, l)
+			n++
 		}
 	}
 	return page{Name: "activity", Title: "Activity", Live: true, Body: days}, nil
@@ -58,30 +59,41 @@ func (w *Web) activity(*http.Request) (page, error) {
 
 // sameBackup reports whether a later line describes a backup of the same changes to other targets.
 func (l line) sameBackup(later line) bool {
-	return l.Targets != nil && later.Folder.Path == l.Folder.Path && !slices.Contains(later.Targets, l.Targets[0]) &&
-		later.Folder.At.Sub(l.Folder.At) < together && later.Report.New+later.Report.Changed == l.Report.New+l.Report.Changed
+	if l.Targets == nil || later.Folder.Path != l.Folder.Path {
+		return false
+	}
+
+	otherTarget := !slices.Contains(later.Targets, l.Targets[0])
+	closeInTime := later.Folder.At.Sub(l.Folder.At) < together
+	sameCount := later.Report.New+later.Report.Changed == l.Report.New+l.Report.Changed
+	return otherTarget && closeInTime && sameCount
 }
 
 // describe returns the line for an event of [Service.Activity].
 func describe(e daemon.Event, now time.Time) line {
 	l := line{Time: e.Time.In(calendar.Zone()).Format("15:04"), Text: e.Result, Tone: "ok"}
 	l.Day = strings.TrimSuffix(human.When(e.Time, now), " "+l.Time)
+
 	switch e.Kind {
 	case daemon.Saved:
 		l.Folder = backupPath{Path: e.Folder, At: e.Time.Add(-e.Took).Truncate(time.Millisecond)}
-		l.Targets, l.Report = []string{e.Target}, *cmp.Or(e.Report, new(report.Report))
+		l.Targets = []string{e.Target}
+		l.Report = *cmp.Or(e.Report, new(report.Report))
 		l.Text = fmt.Sprintf("%s: %s, %s", e.Folder, human.Count(l.Report.New+l.Report.Changed, "file"), human.Size(l.Report.Uploaded))
 		if len(l.Report.Failed) > 0 {
 			l.Tone = "warn"
 		}
 	case daemon.Failed:
-		l.Text, l.Detail, l.Tone = fmt.Sprintf("%s did not reach %q", e.Folder, e.Target), human.Sentence(e.Error), "bad"
+		l.Text = fmt.Sprintf("%s did not reach %q", e.Folder, e.Target)
+		l.Detail = human.Sentence(e.Error)
+		l.Tone = "bad"
 	case daemon.PluggedIn:
 		l.Text = cmp.Or(e.Result, fmt.Sprintf("%q was plugged in", e.Target))
 	case daemon.Unplugged:
 		l.Text = cmp.Or(e.Result, fmt.Sprintf("%q was unplugged", e.Target))
 	case daemon.Paused:
-		if l.Text = "Paused"; !e.Until.IsZero() {
+		l.Text = "Paused"
+		if !e.Until.IsZero() {
 			l.Text = "Paused until " + human.Until(e.Until, now)
 		}
 	case daemon.Resumed:
@@ -89,13 +101,18 @@ func describe(e daemon.Event, now time.Time) line {
 	case daemon.TaskDone:
 		l.Text = e.Target + ": " + e.Result
 	case daemon.TaskFailed:
-		l.Text, l.Detail, l.Tone = fmt.Sprintf("Upkeep of %q failed", e.Target), human.Sentence(e.Error), "bad"
+		l.Text = fmt.Sprintf("Upkeep of %q failed", e.Target)
+		l.Detail = human.Sentence(e.Error)
+		l.Tone = "bad"
 	case daemon.Alerted:
 		l.Tone = "warn"
 		l.Detail = e.Hint
 	case daemon.ProblemNews:
-		if l.Text, l.Tone = e.Error, "bad"; e.Result == string(notify.Solved) {
-			l.Text, l.Tone = "Solved: "+e.Error, "ok"
+		l.Text = e.Error
+		l.Tone = "bad"
+		if e.Result == string(notify.Solved) {
+			l.Text = "Solved: " + e.Error
+			l.Tone = "ok"
 		}
 	}
 	return l
@@ -111,6 +128,7 @@ func (w *Web) changes(r *http.Request) (page, error) {
 	if errors.Is(err, history.ErrNotBackedUp) {
 		err = &pageError{http.StatusNotFound, "This backup has been deleted since.", "Settings say how long backups are kept."}
 	}
+
 	kind := func(name string, paths []string, in time.Time) any {
 		n := min(len(paths), shownPaths)
 		return map[string]any{"Name": name, "Paths": paths[:n], "More": len(paths) - n, "In": p.Then(in)}

@@ -29,29 +29,34 @@ type backupPath struct {
 var onDrive = regexp.MustCompile(`^[A-Za-z]:([/\\]|$)`)
 
 func parseBackupPath(form url.Values) (p backupPath, err error) {
-	p.Machine, p.Path = form.Get("machine"), form.Get("path")
+	p.Machine = form.Get("machine")
+	p.Path = form.Get("path")
 	if onDrive.MatchString(p.Path) {
-		if p.Path = path.Clean(strings.ReplaceAll(p.Path, `\`, "/")); len(p.Path) == len("D:") {
+		p.Path = path.Clean(strings.ReplaceAll(p.Path, `\`, "/"))
+		if len(p.Path) == len("D:") {
 			p.Path += "/"
 		}
 	} else if p.Path != "" {
-		if p.Path = path.Clean(p.Path); p.Path[0] != '/' && p.Path[0] != '~' {
+		p.Path = path.Clean(p.Path)
+		if p.Path[0] != '/' && p.Path[0] != '~' {
 			return p, &pageError{http.StatusBadRequest, "A path begins with ~ or /.", ""}
 		}
 	}
+
 	at := form.Get("at")
 	if day, err := time.Parse(time.DateOnly, at); err == nil {
 		p.At = calendar.At(day, 24*time.Hour, calendar.Zone()).Add(-time.Second) // the end of that day
 	} else if p.At, err = time.Parse(time.RFC3339Nano, at); err != nil && at != "" {
 		return p, &pageError{http.StatusBadRequest, "This is not a date.", ""}
 	}
+
 	_, err = config.Expand("/", p.Path)
 	return p.To(p.Path), err
 }
 
 // whole returns the path on this machine.
 func (p backupPath) whole() string {
-	whole, _ := config.Expand("/", p.Path) // parsePlace has checked it
+	whole, _ := config.Expand("/", p.Path) // parseBackupPath has checked it
 	return whole
 }
 
@@ -91,10 +96,12 @@ func (p backupPath) Way(top string) (all []backupPath) {
 }
 
 // history returns the path that a form names, and the backups of its machine.
-func (w *Web) history(ctx context.Context, form url.Values) (p backupPath, h *history.History, err error) {
-	if p, err = parseBackupPath(form); err == nil {
-		h, err = w.c.History(ctx, p.Machine)
+func (w *Web) history(ctx context.Context, form url.Values) (backupPath, *history.History, error) {
+	p, err := parseBackupPath(form)
+	if err != nil {
+		return p, nil, err
 	}
+	h, err := w.c.History(ctx, p.Machine)
 	return p, h, err
 }
 
@@ -111,9 +118,11 @@ func (w *Web) picked(r *http.Request) (all []version, err error) {
 	picks := r.Form["pick"]
 	if len(picks) == 0 && r.FormValue("path") == "" {
 		return nil, &pageError{http.StatusBadRequest, "No file is chosen.", "Go back, and tick at least one."}
-	} else if len(picks) == 0 {
+	}
+	if len(picks) == 0 {
 		picks = []string{r.Form.Encode()}
 	}
+
 	var h *history.History
 	for _, pick := range picks {
 		form, _ := url.ParseQuery(strings.TrimPrefix(pick, "?")) // without a path, nothing is found
@@ -124,6 +133,7 @@ func (w *Web) picked(r *http.Request) (all []version, err error) {
 		if err != nil {
 			return nil, err
 		}
+
 		v, err := h.At(r.Context(), p.whole(), p.At)
 		if err != nil {
 			return nil, err
@@ -141,9 +151,11 @@ func (v version) open(ctx context.Context) (f *io.SectionReader, kind string, er
 	if v.Entry.Type != "file" {
 		return nil, "", snapshot.ErrNoPath
 	}
-	if f, err = v.Repo().ReadFile(ctx, v.Backup, v.Inside); err != nil {
+	f, err = v.Repo().ReadFile(ctx, v.Backup, v.Inside)
+	if err != nil {
 		return nil, "", err
 	}
+
 	head, err := io.ReadAll(io.NewSectionReader(f, 0, 512))
 	return f, http.DetectContentType(head), err
 }
@@ -153,6 +165,7 @@ func away(h *history.History) *pageError {
 	if !h.Away {
 		return nil
 	}
+
 	do := "It does not answer. The page continues by itself."
 	if h.Target.Disk != "" {
 		do = "Plug it in; the page continues by itself."

@@ -131,18 +131,23 @@ func (w *Web) restore(r *http.Request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
+
 	b := &restoreView{backupPath: p, Word: typed(r, "find"), Headline: w.c.Service.Status().Headline}
 	b.Visit = w.visiting()
 	view := page{Name: "restore", Title: "Restore", Body: b}
 	if !p.At.IsZero() {
 		b.Day = p.At.In(calendar.Zone()).Format(time.DateOnly)
 	}
+
 	h, err := w.c.History(r.Context(), p.Machine)
-	if view.Live = errors.Is(err, history.ErrNoBackups); view.Live {
+	if errors.Is(err, history.ErrNoBackups) {
+		view.Live = true
 		return view, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return page{}, err
 	}
+
 	own := w.c.Machine().Settings.Host
 	b.Machines = append([]string{own}, slices.DeleteFunc(slices.Clone(h.Hosts), func(s string) bool { return s == own })...)
 	switch {
@@ -181,27 +186,34 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 	if err != nil {
 		return err
 	}
-	b.Crumbs, b.Time, b.Away = b.Way(v.In.Top(v.Backup)), v.Time, away(v.In)
+
+	b.Crumbs = b.Way(v.In.Top(v.Backup))
+	b.Time = v.Time
+	b.Away = away(v.In)
 	b.Gone = b.deletedAt(ctx, h)
 	all, err := children(ctx, v.In, v.Backup, v.Inside)
 	if err != nil && b.Away != nil { // this machine has never seen the folder
 		return b.Away
 	}
+
 	known := make(map[string]bool)
 	for _, e := range all {
 		known[e.Name] = true
 		b.Items.add(item{backupPath: b.To(path.Join(b.Path, e.Name)), Entry: e.Entry, Saved: v.Time, Offline: v.In.Away})
 	}
+
 	var older []*snapshot.Snapshot
 	for _, s := range v.In.Backups {
 		switch {
 		case s.Source != v.Backup.Source:
 		case s.Time.Before(v.Time):
-			b.Earlier, older = s.Time, append(older, s)
+			b.Earlier = s.Time
+			older = append(older, s)
 		case s.Time.After(v.Time) && b.Later.IsZero():
 			b.Later = s.Time
 		}
 	}
+
 	if !v.Backup.Incomplete { // otherwise, files that are not saved yet would look deleted
 		b.listDeleted(ctx, v, older, known)
 	}
@@ -251,11 +263,14 @@ func children(ctx context.Context, h *history.History, s *snapshot.Snapshot, dir
 func (b *restoreView) listDeleted(ctx context.Context, v history.Version, older []*snapshot.Snapshot, known map[string]bool) {
 	ctx, cancel := context.WithTimeout(ctx, deletedTime)
 	defer cancel()
-	listed, later := v.Entry, v.Time
+	listed := v.Entry
+	later := v.Time
 	for _, s := range slices.Backward(older) {
-		if b.MoreDeleted = ctx.Err() != nil || b.Deleted.Len() >= maxDeleted; b.MoreDeleted {
+		b.MoreDeleted = ctx.Err() != nil || b.Deleted.Len() >= maxDeleted
+		if b.MoreDeleted {
 			return
 		}
+
 		var all []*snapshot.Child
 		dir, err := v.In.Repo(s).Stat(ctx, s, v.Inside)
 		if err == nil && (dir.Size != listed.Size || !dir.ModTime.Equal(listed.ModTime)) { // a deletion changes these
@@ -302,12 +317,14 @@ func (w *Web) file(r *http.Request) (page, error) {
 	if len(all) == 0 {
 		return page{}, err
 	}
+
 	b := &fileView{Versions: all, Local: local(p.whole(), all), Unread: err}
 	var times []time.Time
 	for _, v := range all {
 		times = append(times, v.Time)
 	}
 	b.Times = human.Moments(times, time.Now())
+
 	until, err := time.Parse(time.RFC3339Nano, r.FormValue("version"))
 	if err != nil {
 		until = p.At
@@ -316,12 +333,15 @@ func (w *Web) file(r *http.Request) (page, error) {
 	if until.IsZero() && b.Local == 0 && len(all) > 1 {
 		v = all[1]
 	}
-	b.item, b.Away = item{backupPath: p, Entry: v.Entry, Saved: v.Time}, away(v.In)
+
+	b.item = item{backupPath: p, Entry: v.Entry, Saved: v.Time}
+	b.Away = away(v.In)
 	b.findNeighbours(r.Context(), h)
 	view := page{Name: "file", Title: p.Name(), Live: b.Away != nil, Body: b}
 	if b.Away != nil || v.Entry.Type != "file" {
 		return view, nil
 	}
+
 	f, kind, err := version{backupPath: p, Version: v}.open(r.Context())
 	if err != nil {
 		return page{}, err
@@ -352,13 +372,16 @@ func (b *fileView) findNeighbours(ctx context.Context, h *history.History) {
 	if err != nil {
 		return
 	}
+
 	entries, _ := children(ctx, v.In, v.Backup, path.Dir(v.Inside))
 	var folder listing
 	for _, e := range entries {
 		folder.add(item{backupPath: b.To(path.Join(b.Up().Path, e.Name)), Entry: e.Entry})
 	}
+
 	all := *folder.group(b.item)
-	b.Number, b.Of = 1+slices.IndexFunc(all, func(i item) bool { return i.Path == b.Path }), len(all)
+	b.Number = 1 + slices.IndexFunc(all, func(i item) bool { return i.Path == b.Path })
+	b.Of = len(all)
 	if b.Number > 1 {
 		b.Previous = &all[b.Number-2]
 	}

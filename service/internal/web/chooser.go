@@ -66,7 +66,8 @@ func startFolders() []localFolder {
 	for _, d := range disks {
 		switch {
 		case runtime.GOOS == "windows" && d.Label != filepath.VolumeName(d.Path):
-			all = append(all, localFolder{Path: d.Path, Name: d.Label + " (" + filepath.VolumeName(d.Path) + ")", Icon: "disk"})
+			name := d.Label + " (" + filepath.VolumeName(d.Path) + ")"
+			all = append(all, localFolder{Path: d.Path, Name: name, Icon: "disk"})
 		case runtime.GOOS == "windows" || d.External:
 			all = append(all, localFolder{Path: d.Path, Name: d.Label, Icon: "disk"})
 		}
@@ -113,7 +114,8 @@ func listFolder(d draft, several bool) *chooser {
 		if i := slices.IndexFunc(c.Folders, func(f localFolder) bool { return f.Path == path }); i >= 0 {
 			c.Folders[i].Picked = true
 		} else {
-			c.Elsewhere = append(c.Elsewhere, localFolder{Path: path, Name: home(filepath.ToSlash(config.FolderName(path)))})
+			name := home(filepath.ToSlash(config.FolderName(path)))
+			c.Elsewhere = append(c.Elsewhere, localFolder{Path: path, Name: name})
 		}
 	}
 	return c

@@ -12,7 +12,8 @@ import (
 // csp allows the page to load its own style sheet, scripts, pictures and films, and nothing else.
 const csp = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; " +
 	"img-src 'self' blob:; media-src 'self' blob:; " +
-	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types coffer"
+	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'; " +
+	"require-trusted-types-for 'script'; trusted-types coffer"
 
 // sandboxCSP is for files from backups. Even if a browser shows such a file as a page, the file cannot
 // run scripts or load anything.
@@ -54,6 +55,7 @@ func (a *access) guard(next http.Handler) http.Handler {
 		h.Set("Cross-Origin-Resource-Policy", "same-origin")
 		h.Set("Permissions-Policy", "camera=(), geolocation=(), microphone=(), payment=(), usb=()")
 		h.Set("Cache-Control", "no-store")
+
 		if !a.ownHost(r.Host) {
 			http.Error(rw, "coffer answers on this machine only, by the name and port that \"coffer web\" prints; "+
 				"through a tunnel, use the same port on both sides", http.StatusMisdirectedRequest)
@@ -64,6 +66,7 @@ func (a *access) guard(next http.Handler) http.Handler {
 			http.Error(rw, "this request came from another site", http.StatusForbidden)
 			return
 		}
+
 		r.Body = http.MaxBytesReader(rw, r.Body, maxForm)
 		next.ServeHTTP(rw, r)
 	})
@@ -81,7 +84,8 @@ func (a *access) ownHost(header string) bool {
 func ownRequest(r *http.Request) bool {
 	switch r.Header.Get("Sec-Fetch-Site") {
 	case "cross-site", "same-site":
-		return r.Method == http.MethodGet && r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
+		navigates := r.Header.Get("Sec-Fetch-Mode") == "navigate" && r.Header.Get("Sec-Fetch-Dest") == "document"
+		return r.Method == http.MethodGet && navigates
 	}
 	return true
 }

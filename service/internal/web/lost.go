@@ -91,5 +91,6 @@ func (w *Web) accept(r *http.Request) error {
 	case len(ends) == 0 || slices.ContainsFunc(ends, func(e daemon.Event) bool { return e.Kind == daemon.Saved }):
 		return nil
 	}
-	return &pageError{http.StatusConflict, "Your answer must be saved in a backup, but the backup failed: " + ends[0].Error + ".", ends[0].Hint}
+	text := "Your answer must be saved in a backup, but the backup failed: " + ends[0].Error + "."
+	return &pageError{http.StatusConflict, text, ends[0].Hint}
 }

@@ -26,10 +26,14 @@ type overviewBody struct {
 func (w *Web) overview(*http.Request) (page, error) {
 	st := w.c.Service.Status()
 	b := overviewBody{Status: st, Others: st.Rest(), Tomorrow: untilMorning(calendar.Now()), CanEject: runtime.GOOS == "linux"}
-	for _, f := range checkup.DiskRisks(w.c.Machine()) { // not a problem of the service, because the user would be reminded of it
+
+	// A risk is not a problem of the service, because the user would be reminded of it.
+	for _, f := range checkup.DiskRisks(w.c.Machine()) {
 		b.Others = append(b.Others, daemon.Problem{Minor: true, Text: human.Sentence(f.Text), Hint: f.Fix})
 	}
-	if h := &b.Headline; h.State == "problem" { // the reason gets a line of its own
+
+	// The reason gets a line of its own.
+	if h := &b.Headline; h.State == "problem" {
 		b.First = st.Problems[0]
 		separator := ": "
 		if b.First.Kind == loss.GapKind {
@@ -65,7 +69,9 @@ func (w *Web) backUp(r *http.Request) error { return w.start(r.Context(), daemon
 func (w *Web) start(ctx context.Context, q daemon.BackupRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	if _, err := w.c.Service.Backup(ctx, q, func(daemon.Event) { cancel() }); ctx.Err() == nil {
+
+	_, err := w.c.Service.Backup(ctx, q, func(daemon.Event) { cancel() })
+	if ctx.Err() == nil {
 		return err
 	}
 	return nil
@@ -77,6 +83,11 @@ func (w *Web) pause(r *http.Request) error {
 		return &pageError{http.StatusBadRequest, "The page sent no time.", ""}
 	}
 	w.c.Service.Pause(length)
+	return nil
+}
+
+func (w *Web) resume(*http.Request) error {
+	w.c.Service.Resume()
 	return nil
 }
 

@@ -58,8 +58,9 @@ func (s section) Has(view *url.URL) bool {
 
 // messages are the texts above a view after a redirect. The address contains the key of the text.
 var messages = map[string]string{
-	"saved":    "Your settings are saved.",
-	"comments": "Your settings are saved. The version with your comments is now in a file next to them that ends with .comments.",
+	"saved": "Your settings are saved.",
+	"comments": "Your settings are saved. " +
+		"The version with your comments is now in a file next to them that ends with .comments.",
 	"folder":   "The folder is backed up from now on.",
 	"stopped":  "The folder is no longer backed up. Its backups stay.",
 	"removed":  "The target is no longer used. Its backups stay.",
@@ -228,8 +229,10 @@ func (w *Web) fail(rw http.ResponseWriter, r *http.Request, err error) {
 	if r.Context().Err() != nil {
 		return // the browser has closed the request
 	}
+
 	p := explain(err)
 	w.log.Info("web: request failed", zap.Int("status", p.status), zap.Error(withoutName(err)))
+
 	// Only a view can continue by itself. The script must not repeat a restore or a download.
 	waits := p.status == http.StatusServiceUnavailable && r.Method == http.MethodGet && r.URL.Path != "/restore/download"
 	w.render(rw, r, p.status, page{Name: "problem", Title: "Problem", Live: waits, Body: p})

@@ -65,6 +65,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
+
 	o := history.RestoreOptions{Command: rand.Text()}
 	if to := typed(r, "to"); to != "" {
 		dir, _ := os.UserHomeDir() // the settings need it, too
@@ -72,18 +73,23 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 			return page{}, err
 		}
 	}
+
 	b := restoredView{Folder: all[0].Up().Then(time.Time{}), Item: all[0].Name()}
 	failed := 0
 	noUndo := ""
 	for i, v := range all {
-		o.Path, o.At, o.More = v.whole(), v.At, i < len(all)-1
+		o.Path = v.whole()
+		o.At = v.At
+		o.More = i < len(all)-1
 		got, err := v.history.Restore(context.WithoutCancel(r.Context()), o) // it ends even if the user closes the page
 		if err != nil && len(all) == 1 {
 			return page{}, err
-		} else if err != nil {
+		}
+		if err != nil {
 			failed++
 			got.Gaps = append(got.Gaps, history.FailedGaps([]report.FileError{{Path: v.Path, Err: err.Error()}})...)
 		}
+
 		if len(got.Replaced) > 0 {
 			b.Kept = config.FolderName(filepath.Dir(got.Replaced[0].To))
 		}
@@ -95,8 +101,10 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	}
 	b.Gaps = report.Distinct(b.Gaps)
 
-	what, as := all[0].Name()+" is", human.When(all[0].Time, time.Now())
-	switch many := len(all) > 1; {
+	what := all[0].Name() + " is"
+	as := human.When(all[0].Time, time.Now())
+	many := len(all) > 1
+	switch {
 	case failed > 0:
 		b.Text = human.Count(failed, "file") + " could not be restored"
 	case len(b.Gaps) > 0 && many:
@@ -114,6 +122,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	default:
 		b.Text = fmt.Sprintf("%s back, as of %s", what, as)
 	}
+
 	b.withoutUndo(noUndo)
 	w.c.Service.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
 	return page{Name: "restored", Title: "Restored", Body: b}, nil
@@ -140,12 +149,14 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+
 	for _, v := range all {
 		isLog := func(o version) bool { return o.Path == v.Path+"-wal" || o.Path == v.Path+"-journal" }
 		if err := v.Whole(ctx); err != nil && !slices.ContainsFunc(all, isLog) {
 			return &pageError{http.StatusConflict, human.Sentence(err.Error()), ""}
 		}
 	}
+
 	v := all[0]
 	defer v.In.Target.Hold()()
 	if len(all) > 1 {
@@ -158,6 +169,7 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 		}
 		return w.send(rw, v.Name()+".zip", "application/zip", func() error { return archive.write(ctx, rw) })
 	}
+
 	f, _, err := v.open(ctx)
 	if err != nil {
 		return err
@@ -167,7 +179,10 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 
 func (w *Web) sendFile(rw http.ResponseWriter, name, kind string, f *io.SectionReader) error {
 	rw.Header().Set("Content-Length", strconv.FormatInt(f.Size(), 10))
-	return w.send(rw, name, kind, func() error { _, err := io.Copy(rw, f); return err })
+	return w.send(rw, name, kind, func() error {
+		_, err := io.Copy(rw, f)
+		return err
+	})
 }
 
 // send answers with content from a backup. A browser saves it, and never shows it as a page.
@@ -222,7 +237,10 @@ func planZip(ctx context.Context, all []version) (zipPlan, error) {
 // write writes the archive while it reads the files.
 func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 	z := zip.NewWriter(out)
-	z.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) { return flate.NewWriter(w, flate.BestSpeed) })
+	z.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) {
+		return flate.NewWriter(w, flate.BestSpeed)
+	})
+
 	for _, p := range a.parts {
 		defer p.In.Target.Hold()()
 		err := p.Repo().Walk(ctx, p.Backup, p.Inside, func(name string, e snapshot.Entry) error {
@@ -254,9 +272,11 @@ func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 
 // zip adds the entry at the path p, at or below v, to an archive. A symlink becomes a file that contains its target.
 func (v zipPart) zip(ctx context.Context, z *zip.Writer, p string, e snapshot.Entry) error {
-	if e.Missing || e.Type != "file" && e.Type != "symlink" && !e.Dir() {
+	storable := e.Type == "file" || e.Type == "symlink" || e.Dir()
+	if e.Missing || !storable {
 		return nil
 	}
+
 	name := path.Join(v.name, strings.TrimPrefix(p, v.Inside))
 	h := &zip.FileHeader{Name: strings.ReplaceAll(strings.ToValidUTF8(name, "\uFFFD"), `\`, "_"), Modified: e.ModTime}
 	if e.Dir() {
@@ -266,6 +286,7 @@ func (v zipPart) zip(ctx context.Context, z *zip.Writer, p string, e snapshot.En
 		h.Method = zip.Deflate
 		h.SetMode(0o644)
 	}
+
 	f, err := z.CreateHeader(h)
 	if err != nil || e.Dir() {
 		return err
@@ -274,9 +295,11 @@ func (v zipPart) zip(ctx context.Context, z *zip.Writer, p string, e snapshot.En
 		_, err = io.WriteString(f, e.Target)
 		return err
 	}
+
 	content, err := v.Repo().ReadFile(ctx, v.Backup, p)
-	if err == nil {
-		_, err = io.CopyN(f, content, e.Size)
+	if err != nil {
+		return err
 	}
+	_, err = io.CopyN(f, content, e.Size)
 	return err
 }

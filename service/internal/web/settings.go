@@ -33,7 +33,8 @@ func (w *Web) edit(fn change, next string) handler {
 	return func(rw http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), viewTimeout)
 		defer cancel()
-		m, next := w.c.Machine(), next
+		m := w.c.Machine()
+		next := next
 		witness := &witness{service: w.c.Service, targets: targetsOf(m.File)}
 		defer witness.checkTargets()
 
@@ -61,10 +62,12 @@ func (w *Web) settings(*http.Request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
+
 	rules := config.KeepRules
 	if !slices.ContainsFunc(rules, func(k config.KeepRule) bool { return k.Keep == u.Keep }) {
 		rules = append([]config.KeepRule{{Keep: u.Keep}}, rules...) // the user wrote this rule into the file
 	}
+
 	keep := strings.Split(strings.Replace(u.Keep.String(), " then ", " ", 1), ", ")
 	return page{Name: "settings", Title: "Settings", Body: map[string]any{
 		"File": config.FolderName(m.File), "Settings": u, "Status": w.c.Service.Status(), "Metered": !*u.Power.Metered,
@@ -126,9 +129,11 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
+
 	entries, err := os.ReadDir(dir.whole())
 	ctx, cancel := context.WithTimeout(r.Context(), sizeTime)
 	defer cancel()
+
 	var all []*subfolder
 	var sizes sync.WaitGroup
 	for _, e := range entries {
@@ -144,7 +149,8 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 		all = append(all, f)
 		sizes.Go(func() {
 			size, err := setup.Measure(ctx, config.Folder{Path: path})
-			if f.Size = human.Size(size); err != nil || ctx.Err() != nil {
+			f.Size = human.Size(size)
+			if err != nil || ctx.Err() != nil {
 				f.Size = "more than " + f.Size
 			}
 		})
@@ -158,6 +164,7 @@ func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
 	if len(r.Form["path"]) == 0 {
 		return &pageError{http.StatusBadRequest, "No folder is chosen.", "Go back, and tick at least one."}
 	}
+
 	var notes []machine.Finding
 	for _, path := range r.Form["path"] {
 		whole, err := config.Expand("/", path)
@@ -168,15 +175,18 @@ func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
+
 		m := w.c.Machine()
 		all, more := setup.WithApps(r.Context(), m.Settings, f)
-		if notes = append(notes, more...); len(all) == 0 {
+		notes = append(notes, more...)
+		if len(all) == 0 {
 			continue // the user has clicked twice
 		}
 		if err := w.reload(config.Add(m.File, &config.User{Folders: all})); err != nil {
 			return err
 		}
 	}
+
 	if len(notes) > 0 {
 		w.render(rw, r, http.StatusOK, page{Name: "added", Title: "Folder added", Body: notes})
 	} else {
@@ -210,12 +220,14 @@ func skip(r *http.Request, m *machine.Machine) error {
 	if err != nil {
 		return err
 	}
+
 	var patterns []string
 	for line := range strings.Lines(r.FormValue("patterns")) {
 		if line = strings.TrimSpace(line); line != "" {
 			patterns = append(patterns, line)
 		}
 	}
+
 	if useless := ignore.Check(m.Settings.Folders[i].Path, patterns); len(useless) > 0 {
 		p := useless[0]
 		why := &pageError{http.StatusBadRequest, fmt.Sprintf("%q would have no effect: %s.", p.Pattern, p.Why), ""}
@@ -224,6 +236,7 @@ func skip(r *http.Request, m *machine.Machine) error {
 		}
 		return why
 	}
+
 	return config.Edit(m.File, func(u *config.User) {
 		if i, err := namedFolder(r, u); err == nil {
 			u.Folders[i].Exclude = patterns

@@ -104,7 +104,8 @@ func (t transcript) then(later transcript) transcript {
 
 // warnings returns the messages that begin with "!".
 func (t transcript) warnings() transcript {
-	return transcript{Messages: slices.DeleteFunc(slices.Clone(t.Messages), func(m message) bool { return m.Tone != "warn" })}
+	warnings := slices.DeleteFunc(slices.Clone(t.Messages), func(m message) bool { return m.Tone != "warn" })
+	return transcript{Messages: warnings}
 }
 
 // withoutTicks is for the last screen of a flow that has not done everything. A tick there would look like a success.

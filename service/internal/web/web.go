@@ -110,7 +110,7 @@ func (w *Web) routes() http.Handler {
 		"POST /lost":            w.show(w.putBackLost),
 		"POST /accept":          w.do(w.accept, "/?done=accepted"),
 		"POST /pause":           w.do(w.pause, "/"),
-		"POST /resume":          w.do(func(*http.Request) error { w.c.Service.Resume(); return nil }, "/"),
+		"POST /resume":          w.do(w.resume, "/"),
 		"POST /eject":           w.do(w.eject, "/?done=ejected"),
 		"GET /restore":          w.show(w.restore),
 		"GET /restore/file":     w.show(w.file),
@@ -147,7 +147,9 @@ func newMux(routes map[string]handler, fail func(http.ResponseWriter, *http.Requ
 		mux.HandleFunc(pattern, func(rw http.ResponseWriter, r *http.Request) {
 			if err := r.ParseForm(); err != nil {
 				fail(rw, r, &pageError{http.StatusBadRequest, human.Sentence(err.Error()), ""})
-			} else if err := fn(rw, r); err != nil {
+				return
+			}
+			if err := fn(rw, r); err != nil {
 				fail(rw, r, err)
 			}
 		})
@@ -166,22 +168,24 @@ func (w *Web) show(view func(*http.Request) (page, error)) handler {
 	return func(rw http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), viewTimeout)
 		defer cancel()
+
 		p, err := view(r.WithContext(ctx))
-		if err == nil {
-			w.render(rw, r, http.StatusOK, p)
+		if err != nil {
+			return err
 		}
-		return err
+		w.render(rw, r, http.StatusOK, p)
+		return nil
 	}
 }
 
 // do returns a handler that runs an action, and then redirects to next. The field "done" there is a key of messages.
 func (w *Web) do(action func(*http.Request) error, next string) handler {
 	return func(rw http.ResponseWriter, r *http.Request) error {
-		err := action(r)
-		if err == nil {
-			w.redirect(rw, r, next)
+		if err := action(r); err != nil {
+			return err
 		}
-		return err
+		w.redirect(rw, r, next)
+		return nil
 	}
 }
 
@@ -197,12 +201,14 @@ func (w *Web) orAgain(submit handler, form func(*http.Request) (page, error)) ha
 		if failed == nil {
 			return nil
 		}
+
 		p, err := form(r)
-		if err == nil {
-			why := explain(failed)
-			p.Problem = why.Text + " " + why.Hint
-			w.render(rw, r, why.status, p)
+		if err != nil {
+			return err
 		}
-		return err
+		why := explain(failed)
+		p.Problem = why.Text + " " + why.Hint
+		w.render(rw, r, why.status, p)
+		return nil
 	}
 }
