@@ -31,8 +31,8 @@ func loadBus(dir string, log *zap.Logger) *bus {
 	return b
 }
 
-// worth reports whether e belongs in the list.
-func worth(e Event) bool {
+// worthKeeping reports whether e belongs in the list.
+func worthKeeping(e Event) bool {
 	switch e.Kind {
 	case Saved:
 		return e.Report == nil || e.Report.New+e.Report.Changed > 0 || len(e.Report.Failed)+len(e.Report.LeftOut) > 0
@@ -44,7 +44,7 @@ func worth(e Event) bool {
 
 // keep adds e to the list. The caller holds mu.
 func (b *bus) keep(e Event) error {
-	if !worth(e) {
+	if !worthKeeping(e) {
 		return nil
 	}
 

@@ -11,7 +11,7 @@ import (
 
 // clock returns the time since the first start of the service. It includes sleep and restarts, and does not jump when a
 // user sets the wall clock. So pauses, tasks and problems use it.
-func (d *Daemon) clock() time.Duration { return d.epoch + d.c.clocks().Up }
+func (d *Daemon) clock() time.Duration { return d.epoch + d.config.clocks().Up }
 
 // clockReading is the time on two clocks. The difference between two readings is correct even if a user set the wall
 // clock or the service restarted in between.

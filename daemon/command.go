@@ -21,7 +21,7 @@ type commands struct {
 // prepare runs the command Before, unless it ran for another backup that is still running. Call finish when the backup
 // has ended.
 func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
-	if f.c.Before == "" && f.c.After == "" {
+	if f.config.Before == "" && f.config.After == "" {
 		return func() {}, nil
 	}
 
@@ -29,13 +29,13 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.users == 0 {
-		f.d.state.change(func(c *contents) { c.Owed[f.c.Name] = owed{f.c.After, f.c.User} })
-		if f.c.Before != "" {
-			err = f.d.c.shell(ctx, f.c.User, f.c.Before)
+		f.daemon.state.change(func(c *contents) { c.Owed[f.config.Name] = owed{f.config.After, f.config.User} })
+		if f.config.Before != "" {
+			err = f.daemon.config.shell(ctx, f.config.User, f.config.Before)
 		}
 		if err != nil {
 			f.after()
-			return nil, errhint.With(fmt.Errorf("the command before the backup failed: %w", err), "try it: "+f.c.Before)
+			return nil, errhint.With(fmt.Errorf("the command before the backup failed: %w", err), "try it: "+f.config.Before)
 		}
 	}
 
@@ -52,7 +52,7 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 
 // after runs the command After, even if the service is stopping. The caller holds commands.mu.
 func (f *folder) after() {
-	fault := f.d.settle(context.WithoutCancel(f.d.ctx), f.c.Name, owed{f.c.After, f.c.User})
+	fault := f.daemon.runAfterCommand(context.WithoutCancel(f.daemon.ctx), f.config.Name, owed{f.config.After, f.config.User})
 	f.mu.Lock()
 	f.fault = fault
 	f.mu.Unlock()
@@ -64,10 +64,10 @@ type owed struct {
 	User  string `json:"user,omitempty"`
 }
 
-// settle runs an owed command and returns why it failed.
-func (d *Daemon) settle(ctx context.Context, folder string, o owed) (fault string) {
+// runAfterCommand runs an owed command and returns why it failed.
+func (d *Daemon) runAfterCommand(ctx context.Context, folder string, o owed) (fault string) {
 	if o.After != "" {
-		if err := d.c.shell(ctx, o.User, o.After); err != nil {
+		if err := d.config.shell(ctx, o.User, o.After); err != nil {
 			d.log.Error("the command after the backup failed", zap.String("folder", folder), zap.Error(err))
 			fault = brief(err)
 		}
@@ -78,11 +78,11 @@ func (d *Daemon) settle(ctx context.Context, folder string, o owed) (fault strin
 
 // runOwed runs the commands that are still owed because the service was killed.
 func (d *Daemon) runOwed() {
-	all := maps.Clone(d.state.c.Owed) // no other goroutine runs yet
-	d.all.Go(func() error {
+	all := maps.Clone(d.state.contents.Owed) // no other goroutine runs yet
+	d.group.Go(func() error {
 		defer close(d.owed)
 		for folder, o := range all {
-			d.settle(d.ctx, folder, o)
+			d.runAfterCommand(d.ctx, folder, o)
 		}
 		return nil
 	})

@@ -296,7 +296,7 @@ func bothTargets(_ bench, c *setup) {
 
 // change reports a changed file in the first folder, as the watcher does.
 func (b bench) change(path string) {
-	b.now.Load().folders[0].changed(path, written)
+	b.current.Load().folders[0].changed(path, written)
 }
 
 // at returns the state of the first folder at a target.
@@ -353,7 +353,7 @@ func TestTargetsStandAlone(t *testing.T) {
 		if letters := st.Targets[1].Backups[2]; letters.Saved.IsZero() {
 			t.Errorf("letters wait for photos and films: %+v", letters)
 		}
-		folders := b.now.Load().folders
+		folders := b.current.Load().folders
 		for range 600 {
 			folders[2].changed("/letters/a", written)
 			time.Sleep(2 * time.Minute)
@@ -372,7 +372,7 @@ func TestTargetsStandAlone(t *testing.T) {
 				t.Errorf("%s never ended", f.Folder)
 			}
 		}
-		if b.usb.most > places+1 || large > 50 { // each start reads the whole folder
+		if b.usb.most > backupSlots+1 || large > 50 { // each start reads the whole folder
 			t.Errorf("photos and films began %d times; %d backups at a time", large, b.usb.most)
 		}
 	})

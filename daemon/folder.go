@@ -16,8 +16,8 @@ import (
 
 // folder watches one folder and tells its jobs what changed.
 type folder struct {
-	d        *Daemon
-	c        folderPlan
+	daemon   *Daemon
+	config   folderPlan
 	schedule calendar.Schedule // nil: back up after changes
 
 	// offset is the delay after the scheduled time, see scheduleJitter. It is equal for all targets, so that the
@@ -36,8 +36,8 @@ type folder struct {
 
 func newFolder(d *Daemon, c folderPlan) *folder {
 	f := &folder{
-		d:       d,
-		c:       c,
+		daemon:  d,
+		config:  c,
 		offset:  rand.N(scheduleJitter),
 		watched: make(chan struct{}),
 		ignore:  ignore.Folder(c.Path, slices.Concat(c.Options.Exclude, c.Options.Private)),
@@ -52,18 +52,18 @@ func newFolder(d *Daemon, c folderPlan) *folder {
 }
 
 func (f *folder) watches() bool {
-	return !f.c.ScanOnly && len(f.c.Command) == 0 && (runtime.GOOS == "linux" || runtime.GOOS == "windows")
+	return !f.config.ScanOnly && len(f.config.Command) == 0 && (runtime.GOOS == "linux" || runtime.GOOS == "windows")
 }
 
 // missing reports whether the folder does not exist, for example after a recovery without the files. A folder with a
 // command is never missing, because the command may create it.
 func (f *folder) missing() bool {
-	return len(f.c.Command) == 0 && f.c.Bucket == "" && f.c.Before == "" && f.d.c.missing(f.c.Path)
+	return len(f.config.Command) == 0 && f.config.Bucket == "" && f.config.Before == "" && f.daemon.config.missing(f.config.Path)
 }
 
 // run watches until ctx is done.
 func (f *folder) run(ctx context.Context) {
-	<-f.d.owed
+	<-f.daemon.owed
 	if f.watches() {
 		f.watcher.sync()
 	}
@@ -76,8 +76,8 @@ func (f *folder) run(ctx context.Context) {
 // changed tells the jobs that something may have changed. path is everything if it is unknown.
 func (f *folder) changed(path string, op change) {
 	path, op, size := describe(path, op)
-	for _, j := range f.d.now.Load().jobs {
-		if j.f == f {
+	for _, j := range f.daemon.current.Load().jobs {
+		if j.folder == f {
 			j.changed(path, op, size)
 		}
 	}
@@ -85,8 +85,8 @@ func (f *folder) changed(path string, op change) {
 
 // overflowed requests a backup, because the system has dropped events.
 func (f *folder) overflowed() {
-	f.d.metrics.overflows.Inc()
-	f.d.log.Warn("events lost, the folder is scanned", zap.String("folder", f.c.Name))
-	f.d.events.publish(Event{Kind: Overflow, Folder: f.c.Name})
+	f.daemon.metrics.overflows.Inc()
+	f.daemon.log.Warn("events lost, the folder is scanned", zap.String("folder", f.config.Name))
+	f.daemon.events.publish(Event{Kind: Overflow, Folder: f.config.Name})
 	f.changed(everything, written)
 }

@@ -64,14 +64,14 @@ func (m *metrics) ended(e Event) {
 }
 
 // collector computes the gauges from the status when Prometheus asks for them.
-type collector struct{ d *Daemon }
+type collector struct{ daemon *Daemon }
 
 // Describe implements [prometheus.Collector]. It describes nothing, because the labels depend on the settings.
 func (c collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements [prometheus.Collector].
 func (c collector) Collect(ch chan<- prometheus.Metric) {
-	st := c.d.Status()
+	st := c.daemon.Status()
 	gauge := func(name, help string, labels prometheus.Labels, v float64) {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, v)
 	}

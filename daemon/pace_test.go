@@ -83,7 +83,7 @@ func TestBusyFilesDelayNothing(t *testing.T) {
 				changes := 0
 				keepBusy(t, program.every, func() {
 					changes++
-					program.change(b.now.Load().folders[0], changes)
+					program.change(b.current.Load().folders[0], changes)
 				})
 
 				const letters = 30
@@ -205,7 +205,7 @@ func TestLargeFileWaits(t *testing.T) {
 		inBubble(t, func(t *testing.T, state string, start time.Time) {
 			b := begin(t, state, nil, testFolder("docs"))
 			time.Sleep(10 * time.Second)
-			b.now.Load().folders[0].changed(c.path, c.op)
+			b.current.Load().folders[0].changed(c.path, c.op)
 			time.Sleep(2 * time.Minute)
 			wantRuns(t, b.home, start, 0, 10+c.wait)
 		})
@@ -215,7 +215,7 @@ func TestLargeFileWaits(t *testing.T) {
 // A backup scans the whole folder whenever the changed paths may be incomplete.
 func TestFullScans(t *testing.T) {
 	causes := map[string]func(t *testing.T, b bench){
-		"lost events": func(_ *testing.T, b bench) { b.now.Load().folders[0].overflowed() },
+		"lost events": func(_ *testing.T, b bench) { b.current.Load().folders[0].overflowed() },
 		"many paths": func(_ *testing.T, b bench) {
 			for i := range maxPaths + 1 {
 				b.change(fmt.Sprint("/docs/", i))
@@ -297,7 +297,7 @@ func TestBusyFileDoesNotGoBack(t *testing.T) {
 			r.set(func() { r.differs = []string{"/docs/log"} })
 		}
 		before := len(b.home.backupsOf(log)) + len(b.usb.backupsOf(log))
-		b.now.Load().jobs[0].scanSoon(0)
+		b.current.Load().jobs[0].scanSoon(0)
 		for range 3 {
 			time.Sleep(10 * time.Second)
 			b.change("/docs/letter")
@@ -317,7 +317,7 @@ func TestOvertakenScanCausesBackup(t *testing.T) {
 			b.home.takes["docs"] = time.Minute
 			b.home.differs = []string{"/docs/mapped"}
 		})
-		b.now.Load().jobs[0].scanSoon(0)
+		b.current.Load().jobs[0].scanSoon(0)
 		time.Sleep(time.Second)
 		b.change("/docs/letter")
 		time.Sleep(90 * time.Second)

@@ -22,7 +22,7 @@ func (d *Daemon) Pause(length time.Duration) {
 		e.Until = time.Now().Add(length).Round(0) // Round removes the monotonic clock, which stops while the machine sleeps
 	}
 	d.setPause(end, e)
-	for _, t := range d.now.Load().targets {
+	for _, t := range d.current.Load().targets {
 		t.stop(errPaused)
 	}
 }

@@ -22,7 +22,7 @@ func (d *Daemon) pingMonitors(st *Status, pinged map[string]ping) {
 		}
 
 		pinged[f.Name] = next
-		d.c.ping(d.people, d.ctx, f.settings, next.level == Bad)
+		d.config.ping(d.notifier, d.ctx, f.settings, next.level == Bad)
 	}
 }
 

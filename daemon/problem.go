@@ -31,8 +31,8 @@ const (
 	busyTold    = 24 * time.Hour      // the backup of a busy database may have this age
 )
 
-// known is the part of the state file about one problem. Its times are on the clock; 0 means never.
-type known struct {
+// problemRecord is the part of the state file about one problem. Its times are on the clock; 0 means never.
+type problemRecord struct {
 	Problem    Problem       `json:"problem"`
 	Since      time.Duration `json:"since"`
 	NotifiedAt time.Duration `json:"told,omitzero"`  // when the user was last told
@@ -87,7 +87,7 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 		add(Problem{Kind: "state", Minor: true, Text: "The service cannot write its state: " + err.Error(), General: "the service cannot write its state",
 			Hint: "Make room on the disk of " + d.Machine().Settings.StateDir})
 	}
-	for _, p := range d.c.Problems() {
+	for _, p := range d.config.Problems() {
 		add(p)
 	}
 	return slices.Concat(urgent, major, minor)
@@ -324,14 +324,14 @@ func (d *Daemon) tellProblems(st *Status) {
 			d.log.Warn(string(change), zap.String("problem", p.ID), zap.String("text", p.Text), zap.String("hint", p.Hint))
 			d.events.publish(Event{Kind: ProblemNews, Folder: p.Folder, Target: p.Target, Result: string(change), Error: p.Text, Hint: p.Hint})
 		}
-		d.c.tell(d.people, d.ctx, d.Machine().Settings, notify.Notice{Change: change, Problems: about})
+		d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: change, Problems: about})
 	}
 }
 
 // news tells the user something that is not a problem.
 func (d *Daemon) news(text string) {
 	d.log.Info(text)
-	d.c.tell(d.people, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.News, Text: text})
+	d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.News, Text: text})
 }
 
 // Alert reports an action that is harmless only if the owner did it. It adds an event, and notifies every channel.
@@ -341,7 +341,7 @@ func (d *Daemon) Alert(what, hint string) {
 	text := fmt.Sprintf("%s %s. %s", what, human.When(now, now), hint)
 	d.log.Warn(text)
 	d.events.publish(Event{Kind: Alerted, Result: what, Hint: hint})
-	d.c.tell(d.people, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.Alert, Text: text})
+	d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.Alert, Text: text})
 }
 
 // note updates the known problems and returns what is new.
@@ -353,15 +353,15 @@ func (s *state) note(
 	defer s.mu.Unlock()
 
 	after, remind := time.Duration(policy.After), time.Duration(policy.Remind)
-	before := s.c.Problems
-	all := make(map[string]known)
+	before := s.contents.Problems
+	all := make(map[string]problemRecord)
 	for _, p := range found {
 		k, old := before[p.ID]
 
 		// An urgent problem that returns is a new one, such as ransomware that encrypts the restored files.
 		returned := p.Urgent && k.Gone != 0
 		if !old || returned {
-			k = known{Since: now}
+			k = problemRecord{Since: now}
 			k.Problem.Since = time.Now().Round(0)
 		}
 		p.Since = k.Problem.Since
@@ -396,7 +396,7 @@ func (s *state) note(
 		}
 	}
 
-	s.c.Problems = all
+	s.contents.Problems = all
 	for _, list := range news {
 		slices.SortFunc(list, func(a, b Problem) int { return a.Since.Compare(b.Since) })
 	}
@@ -411,7 +411,7 @@ func (s *state) lasting(found []Problem, now time.Duration) (all []Problem) {
 	for _, p := range found {
 		since := now
 		p.Since = time.Now().Round(0)
-		if k, ok := s.c.Problems[p.ID]; ok {
+		if k, ok := s.contents.Problems[p.ID]; ok {
 			since = k.Since
 			p.Since = k.Problem.Since
 		}

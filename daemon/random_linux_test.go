@@ -133,7 +133,7 @@ func newShaker(t *testing.T, seed int) *shaker {
 	// The watcher runs already, and takes this lock at each event.
 	s.job.mu.Lock()
 	defer s.job.mu.Unlock()
-	s.job.t = newTarget(s.d, s.job.t.c, s.repo)
+	s.job.target = newTarget(s.daemon, s.job.target.config, s.repo)
 	return s
 }
 
@@ -185,7 +185,7 @@ func (s *shaker) operations() []operation {
 	// A change through a name that is left out waits for the hourly scan, like one through a name outside the folder.
 	// So does the new number of links, if a name is deleted in a mount point that must stay as it was.
 	links := 4
-	if o := s.f.c.Options; o.ExcludeCaches || !o.AllowUnmounted {
+	if o := s.folder.config.Options; o.ExcludeCaches || !o.AllowUnmounted {
 		links = 0
 	}
 
@@ -265,7 +265,7 @@ func (s *shaker) overflow(path string) error {
 
 	ctx, cancel := context.WithCancel(s.t.Context())
 	defer cancel()
-	events := s.d.Subscribe(ctx)
+	events := s.daemon.Subscribe(ctx)
 	func() {
 		s.w.mu.Lock()
 		defer s.w.mu.Unlock()
@@ -334,9 +334,9 @@ func (s *shaker) round() {
 	got := s.outcome()
 	s.steps = append(s.steps, fmt.Sprint("backup, partial: ", s.baseline.Partial))
 
-	full := s.f.c.Folder
+	full := s.folder.config.Folder
 	full.Name = "full"
-	_, _, err := s.repo.Backup(s.t.Context(), full, s.f.c.Options)
+	_, _, err := s.repo.Backup(s.t.Context(), full, s.folder.config.Options)
 	s.must(err)
 	if want := s.outcome(); !slices.Equal(got, want) {
 		s.must(fmt.Errorf("the backup has\n%s\nand a full scan has\n%s", without(got, want), without(want, got)))

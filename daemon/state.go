@@ -18,8 +18,8 @@ import (
 	"coffer/internal/durable"
 )
 
-// record is the part of the state file about one folder at one target.
-type record struct {
+// backupRecord is the part of the state file about one folder at one target.
+type backupRecord struct {
 	Saved      time.Time   `json:"saved,omitzero"` // when the last successful backup began
 	Snapshot   string      `json:"snapshot,omitempty"`
 	Listed     bool        `json:"listed,omitempty"` // Snapshot was in the listing after the backup; false if the listing cannot be stored
@@ -40,29 +40,29 @@ type contents struct {
 	Clock    time.Duration            `json:"clock"`           // [Daemon.clock] at that time
 	Pause    time.Duration            `json:"pause,omitempty"` // its end on the clock, or untilResumed
 	Targets  map[string]*targetRecord `json:"targets"`
-	Problems map[string]known         `json:"problems,omitempty"`
+	Problems map[string]problemRecord `json:"problems,omitempty"`
 	Owed     map[string]owed          `json:"owed,omitempty"` // by folder
 }
 
 // targetRecord is the part of the state file about one target.
 type targetRecord struct {
-	Location string                `json:"location,omitempty"` // disk and address
-	Folders  map[string]record     `json:"folders,omitempty"`
-	Tasks    map[string]taskRecord `json:"tasks,omitempty"`
-	Seen     time.Time             `json:"seen,omitzero"`  // when its disk was last plugged in; if never, when the service first looked for it
-	Free     int64                 `json:"free,omitempty"` // bytes on the disk at that time
-	Size     int64                 `json:"size,omitempty"`
+	Location string                  `json:"location,omitempty"` // disk and address
+	Folders  map[string]backupRecord `json:"folders,omitempty"`
+	Tasks    map[string]taskRecord   `json:"tasks,omitempty"`
+	Seen     time.Time               `json:"seen,omitzero"`  // when its disk was last plugged in; if never, when the service first looked for it
+	Free     int64                   `json:"free,omitempty"` // bytes on the disk at that time
+	Size     int64                   `json:"size,omitempty"`
 }
 
 // state is what the service remembers after a restart: the results of backups and tasks, the problems, and a pause.
 type state struct {
 	file  string
 	log   *zap.Logger
-	stamp func(*contents) // updates c before each write
+	stamp func(*contents) // updates the contents before each write
 
-	mu    sync.Mutex // held while the file is written
-	c     contents
-	fault error // of the last write
+	mu       sync.Mutex // held while the file is written
+	contents contents
+	fault    error // of the last write
 }
 
 // loadState reads the state file. It ignores a damaged file.
@@ -79,9 +79,9 @@ func (d *Daemon) loadState() {
 	c := contents{Targets: make(map[string]*targetRecord), Problems: old.Problems, Owed: make(map[string]owed)}
 	maps.Copy(c.Targets, old.Targets)
 	maps.Copy(c.Owed, old.Owed)
-	d.state = &state{file: file, log: d.log, stamp: d.stamp, c: c}
+	d.state = &state{file: file, log: d.log, stamp: d.stamp, contents: c}
 
-	now := d.c.clocks()
+	now := d.config.clocks()
 	d.epoch = old.Clock + now.since(old.Written) - now.Up
 	d.pauseEnd.Store(int64(old.Pause))
 }
@@ -94,7 +94,7 @@ func (c *contents) target(name string) *targetRecord {
 		c.Targets[name] = t
 	}
 	if t.Folders == nil {
-		t.Folders = make(map[string]record)
+		t.Folders = make(map[string]backupRecord)
 	}
 	if t.Tasks == nil {
 		t.Tasks = make(map[string]taskRecord)
@@ -116,7 +116,7 @@ func (s *state) forgetReplaced(t targetPlan) {
 func (s *state) read(fn func(*contents)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	fn(&s.c)
+	fn(&s.contents)
 }
 
 // change applies fn and writes the file.
@@ -138,8 +138,8 @@ func (s *state) failed() error {
 
 // write writes the file. It only logs errors, because backups must continue when the disk is full. The caller holds mu.
 func (s *state) write() {
-	s.stamp(&s.c)
-	data, err := json.MarshalIndent(s.c, "", "\t")
+	s.stamp(&s.contents)
+	data, err := json.MarshalIndent(s.contents, "", "\t")
 	if err == nil {
 		err = durable.WriteFile(s.file, append(data, '\n'), 0o600)
 	}
@@ -151,10 +151,10 @@ func (s *state) write() {
 
 // stamp updates the values that change all the time: the clock, the pause and the disks.
 func (d *Daemon) stamp(c *contents) {
-	c.Written = d.c.clocks()
+	c.Written = d.config.clocks()
 	c.Clock = d.clock()
 	c.Pause = time.Duration(d.pauseEnd.Load())
-	for _, t := range d.now.Load().targets {
-		t.see(c.target(t.c.Name))
+	for _, t := range d.current.Load().targets {
+		t.updateDiskRecord(c.target(t.config.Name))
 	}
 }

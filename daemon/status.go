@@ -145,7 +145,7 @@ func (d *Daemon) Status() Status {
 		st.PausedUntil = now.Add(pause)
 	}
 
-	parts := d.now.Load()
+	parts := d.current.Load()
 	for _, t := range parts.targets {
 		t.look()
 		t.verify()
@@ -153,7 +153,7 @@ func (d *Daemon) Status() Status {
 		for _, j := range t.jobs() {
 			s.Backups = append(s.Backups, j.status(now))
 		}
-		if i := slices.IndexFunc(st.Targets, func(x TargetStatus) bool { return x.Name == t.c.Of }); i >= 0 {
+		if i := slices.IndexFunc(st.Targets, func(x TargetStatus) bool { return x.Name == t.config.Of }); i >= 0 {
 			st.Targets[i].NewKey = newKeyProgress(s.Backups, now)
 			continue
 		}
@@ -198,13 +198,13 @@ func newKeyProgress(all []BackupStatus, now time.Time) string {
 }
 
 func (f *folder) status(jobs []*job) FolderStatus {
-	s := FolderStatus{Name: f.c.Name, Path: f.c.Path, Missing: f.missing(), settings: f.c.Folder}
+	s := FolderStatus{Name: f.config.Name, Path: f.config.Path, Missing: f.missing(), settings: f.config.Folder}
 	f.mu.Lock()
 	s.Watch, s.fault = f.watch, f.fault
 	f.mu.Unlock()
 	for _, j := range jobs {
 		j.mu.Lock()
-		if r := j.record; j.f == f && r.Saved.After(s.Saved) {
+		if r := j.record; j.folder == f && r.Saved.After(s.Saved) {
 			s.Saved = r.Saved
 			s.Files = r.Files
 			s.Bytes = r.Bytes
@@ -219,10 +219,10 @@ func (f *folder) status(jobs []*job) FolderStatus {
 }
 
 func (t *target) status() TargetStatus {
-	s := TargetStatus{Name: t.c.Name, Kind: t.c.Kind, Address: t.c.Address, Backups: []BackupStatus{}, Tasks: t.taskStatus()}
-	t.d.state.read(func(c *contents) {
-		r := c.target(t.c.Name)
-		t.see(r)
+	s := TargetStatus{Name: t.config.Name, Kind: t.config.Kind, Address: t.config.Address, Backups: []BackupStatus{}, Tasks: t.taskStatus()}
+	t.daemon.state.read(func(c *contents) {
+		r := c.target(t.config.Name)
+		t.updateDiskRecord(r)
 		s.Seen = r.Seen
 		s.Free = r.Free
 		s.Size = r.Size
@@ -234,11 +234,11 @@ func (t *target) status() TargetStatus {
 	s.Here = t.here
 	s.Busy = t.working > 0 || soon
 	s.Silent = t.silent
-	s.Locked = t.c.Disk != "" && !t.here && !t.connected && disk.AnyLocked()
+	s.Locked = t.config.Disk != "" && !t.here && !t.connected && disk.AnyLocked()
 	if t.refused {
-		s.Mount = mountCommand(t.d.c.device(t.c.Disk))
+		s.Mount = mountCommand(t.daemon.config.device(t.config.Disk))
 	}
-	s.SafeToRemove = t.c.Disk != "" && t.here && !s.Busy && !held && t.flushed
+	s.SafeToRemove = t.config.Disk != "" && t.here && !s.Busy && !held && t.flushed
 	return s
 }
 
@@ -252,7 +252,7 @@ func (j *job) status(now time.Time) BackupStatus {
 		r.failed = failed{}
 	}
 	s := BackupStatus{
-		Folder: j.f.c.Name, State: "idle", Saved: r.Saved, Snapshot: r.Snapshot,
+		Folder: j.folder.config.Name, State: "idle", Saved: r.Saved, Snapshot: r.Snapshot,
 		Changed: j.changes.oldest(), Waiting: j.changes.files(),
 		Reason: reason, Failures: r.Failures, Error: r.Error, Hint: r.Hint,
 		cause: r.Cause, used: r.Used,

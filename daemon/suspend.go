@@ -32,7 +32,7 @@ func (d *Daemon) watchConditions() error {
 	saved := time.Now()
 
 	for {
-		now := d.now.Load()
+		now := d.current.Load()
 		for _, j := range now.jobs {
 			j.saved() // waits for ever if the service is stuck
 		}
@@ -75,7 +75,7 @@ func (d *Daemon) watchConditions() error {
 func (d *Daemon) lookAtPower(m *machine.Machine) {
 	why := ""
 	if slices.ContainsFunc(m.Settings.Targets, func(t config.Target) bool { return t.URL != "" }) {
-		why = d.c.hold(d.ctx, m.Settings.Power)
+		why = d.config.hold(d.ctx, m.Settings.Power)
 	}
 	d.held.Store(why)
 }

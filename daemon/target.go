@@ -22,7 +22,7 @@ import (
 var errRoom = errors.New("another folder is waiting")
 
 const (
-	places      = 2                // number of backups that run at one target at the same time, next to a long one
+	backupSlots = 2                // number of backups that run at one target at the same time, next to a long one
 	roomCheck   = 5 * time.Second  // how often a waiting backup asks another one to make room
 	longBackup  = 30 * time.Minute // after this time, a backup makes room for another long backup
 	shortBackup = 10 * time.Second // a backup is not stopped before this time
@@ -36,29 +36,29 @@ const (
 
 // target runs the backups and the tasks of one target.
 type target struct {
-	d          *Daemon
-	c          targetPlan
-	at         atomic.Value // store
-	looking    sync.Mutex   // held while look waits for the folder; protects looked
-	looked     time.Time
-	inspecting sync.Mutex    // held during inspect
-	places     chan struct{} // has room for the running backups
-	long       chan struct{} // has room for one long backup; see place
+	daemon       *Daemon
+	config       targetPlan
+	currentStore atomic.Value // store
+	looking      sync.Mutex   // held while look waits for the folder; protects looked
+	looked       time.Time
+	inspecting   sync.Mutex    // held during inspect
+	slots        chan struct{} // has room for the running backups
+	longSlot     chan struct{} // has room for one long backup; see acquireSlot
 
-	mu        sync.Mutex
-	here      bool // the disk is mounted, or the folder existed at the last access
-	silent    bool // the folder is on a share that did not answer the last look
-	connected bool // the disk is plugged in, mounted or not
-	refused   bool // the service cannot mount the disk
-	disk      disk.Disk
-	doubted   time.Time // see [backup.BackupOptions]
-	came      time.Time // when the disk was plugged in; zero: no message about it is due
-	told      bool      // the user was told to keep the disk plugged in
-	working   int       // number of backups and tasks that run or wait for their turn
-	flushed   bool      // the disk contains everything that was written
-	released  time.Time // identifies the last holder whose writes were flushed; see held
+	mu          sync.Mutex
+	here        bool // the disk is mounted, or the folder existed at the last access
+	silent      bool // the folder is on a share that did not answer the last look
+	connected   bool // the disk is plugged in, mounted or not
+	refused     bool // the service cannot mount the disk
+	disk        disk.Disk
+	doubted     time.Time // see [backup.BackupOptions]
+	pluggedInAt time.Time // when the disk was plugged in; zero: no message about it is due
+	told        bool      // the user was told to keep the disk plugged in
+	working     int       // number of backups and tasks that run or wait for their turn
+	flushed     bool      // the disk contains everything that was written
+	released    time.Time // identifies the last holder whose writes were flushed; see held
 
-	settled    time.Duration // on the clock; no task starts earlier
+	tasksFrom  time.Duration // on the clock; no task starts earlier
 	waited     time.Duration // how long the due task has waited for its turn
 	task       string        // the running task
 	cancelTask context.CancelCauseFunc
@@ -67,23 +67,23 @@ type target struct {
 func newTarget(d *Daemon, c targetPlan, at store) *target {
 	d.state.forgetReplaced(c)
 	t := &target{
-		d:       d,
-		c:       c,
-		places:  make(chan struct{}, places),
-		long:    make(chan struct{}, 1),
-		here:    c.Disk == "",
-		flushed: true,
+		daemon:   d,
+		config:   c,
+		slots:    make(chan struct{}, backupSlots),
+		longSlot: make(chan struct{}, 1),
+		here:     c.Disk == "",
+		flushed:  true,
 	}
-	t.at.Store(at)
-	t.settle()
-	if disks, err := d.c.disks(); err == nil && c.Disk != "" {
+	t.currentStore.Store(at)
+	t.delayTasks()
+	if disks, err := d.config.disks(); err == nil && c.Disk != "" {
 		t.lookFor(disks)
-		t.came = time.Time{} // the user did not plug it in just now
+		t.pluggedInAt = time.Time{} // the user did not plug it in just now
 	}
 	return t
 }
 
-func (t *target) store() store { return t.at.Load().(store) }
+func (t *target) store() store { return t.currentStore.Load().(store) }
 
 func (t *target) isHere() bool {
 	t.mu.Lock()
@@ -91,15 +91,15 @@ func (t *target) isHere() bool {
 	return t.here
 }
 
-// first returns the target whose second entry t is, or otherwise t.
-func (t *target) first() *target {
-	return cmp.Or(find(t.d.now.Load().targets, func(x *target) bool { return x.c.Name == t.c.Of }), t)
+// primary returns the target whose second entry t is, or otherwise t.
+func (t *target) primary() *target {
+	return cmp.Or(find(t.daemon.current.Load().targets, func(x *target) bool { return x.config.Name == t.config.Of }), t)
 }
 
 // jobs returns the jobs that back up to the target.
 func (t *target) jobs() (all []*job) {
-	for _, j := range t.d.now.Load().jobs {
-		if j.t == t {
+	for _, j := range t.daemon.current.Load().jobs {
+		if j.target == t {
 			all = append(all, j)
 		}
 	}
@@ -123,29 +123,29 @@ func (t *target) catchUp(wait time.Duration) {
 	for _, j := range t.jobs() {
 		j.scanSoon(wait)
 	}
-	t.settle()
+	t.delayTasks()
 }
 
 // hold returns why automatic backups and tasks at the target must wait, or "".
 func (t *target) hold() string {
-	if !t.c.Network {
+	if !t.config.Network {
 		return ""
 	}
-	return t.d.held.Load().(string)
+	return t.daemon.held.Load().(string)
 }
 
 // lookForDisks starts the backups to disks that were plugged in, and stops those to disks that were unplugged.
 func (d *Daemon) lookForDisks() {
 	d.looking.Lock() // so that an older list never follows a newer one
 	defer d.looking.Unlock()
-	disks, err := d.c.disks()
+	disks, err := d.config.disks()
 	if err != nil {
 		d.log.Warn("cannot list the disks", zap.Error(err))
 		return
 	}
 
-	for _, t := range d.now.Load().targets {
-		if t.c.Disk == "" {
+	for _, t := range d.current.Load().targets {
+		if t.config.Disk == "" {
 			continue
 		}
 		changed := t.lookFor(disks)
@@ -160,21 +160,21 @@ func (d *Daemon) lookForDisks() {
 			t.returned()
 			continue
 		}
-		d.log.Info("disk unplugged", zap.String("target", t.c.Name))
-		d.events.publish(Event{Kind: Unplugged, Target: t.c.Name})
+		d.log.Info("disk unplugged", zap.String("target", t.config.Name))
+		d.events.publish(Event{Kind: Unplugged, Target: t.config.Name})
 		t.stop(disk.ErrAway)
-		d.state.change(func(c *contents) { c.target(t.c.Name).Seen = time.Now().Round(0) })
+		d.state.change(func(c *contents) { c.target(t.config.Name).Seen = time.Now().Round(0) })
 	}
 }
 
 // returned starts the backups to a target that is available again.
 func (t *target) returned() {
-	t.d.log.Info("target connected", zap.String("target", t.c.Name))
-	e := Event{Kind: PluggedIn, Target: t.c.Name}
-	if t.c.Disk == "" {
-		e.Result = fmt.Sprintf("The folder of %q is back", t.c.Name)
+	t.daemon.log.Info("target connected", zap.String("target", t.config.Name))
+	e := Event{Kind: PluggedIn, Target: t.config.Name}
+	if t.config.Disk == "" {
+		e.Result = fmt.Sprintf("The folder of %q is back", t.config.Name)
 	}
-	t.d.events.publish(e)
+	t.daemon.events.publish(e)
 	t.doubt()
 	t.inspect()
 	t.catchUp(0)
@@ -193,7 +193,7 @@ func (t *target) lostData(byHand bool) {
 	if !byHand {
 		const text = "%q has lost data. coffer saves your files again, but older backups may be damaged: " +
 			"coffer check --repair"
-		t.d.news(fmt.Sprintf(text, t.c.Name))
+		t.daemon.news(fmt.Sprintf(text, t.config.Name))
 	}
 	t.catchUp(0)
 }
@@ -207,7 +207,7 @@ func (t *target) lastDoubt() time.Time {
 // inspect checks the restore programs in the background, even during a pause. Until it ends,
 // the disk is not safe to remove.
 func (t *target) inspect() {
-	if t.c.Network || t.c.Of != "" || !t.isHere() {
+	if t.config.Network || t.config.Of != "" || !t.isHere() {
 		return
 	}
 	done := t.use()
@@ -216,14 +216,14 @@ func (t *target) inspect() {
 		t.inspecting.Lock()
 		defer t.inspecting.Unlock()
 		if text := t.store().CheckPrograms(); text != "" {
-			t.d.news(text)
+			t.daemon.news(text)
 		}
 	}()
 }
 
 // look checks whether the folder of the target still exists, so that the status is up to date.
 func (t *target) look() {
-	if t.c.Disk != "" || t.c.Network || !t.looking.TryLock() {
+	if t.config.Disk != "" || t.config.Network || !t.looking.TryLock() {
 		return
 	}
 	if time.Since(t.looked) < lookPause {
@@ -236,9 +236,9 @@ func (t *target) look() {
 		defer close(done)
 		defer t.looking.Unlock()
 		defer func() { t.looked = time.Now() }()
-		_, err := t.store().Open(t.d.ctx)
-		t.heard(!noAnswer(err))
-		t.found(!errors.Is(t.store().Explain(err), disk.ErrAway))
+		_, err := t.store().Open(t.daemon.ctx)
+		t.setAnswers(!noAnswer(err))
+		t.setPresent(!errors.Is(t.store().Explain(err), disk.ErrAway))
 	}()
 	select {
 	case <-done:
@@ -252,8 +252,8 @@ func noAnswer(err error) bool {
 	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
-// heard records whether the share of the target answers. When it answers again, the failed backups are repeated.
-func (t *target) heard(answers bool) {
+// setAnswers records whether the share of the target answers. When it answers again, the failed backups are repeated.
+func (t *target) setAnswers(answers bool) {
 	t.mu.Lock()
 	back := t.silent && answers
 	t.silent = !answers
@@ -288,11 +288,11 @@ func (t *target) verify() {
 	}
 }
 
-// found records whether the folder of the target exists. The system does not report this, so
+// setPresent records whether the folder of the target exists. The system does not report this, so
 // [Daemon.watchConditions] looks regularly for a missing folder.
-func (t *target) found(here bool) {
+func (t *target) setPresent(here bool) {
 	t.mu.Lock()
-	changed := t.c.Disk == "" && t.here != here
+	changed := t.config.Disk == "" && t.here != here
 	if changed {
 		t.here = here
 	}
@@ -302,8 +302,8 @@ func (t *target) found(here bool) {
 	case here:
 		t.returned()
 	default:
-		t.d.log.Info("folder not found", zap.String("target", t.c.Name))
-		t.d.events.publish(Event{Kind: Unplugged, Target: t.c.Name, Result: fmt.Sprintf("The folder of %q is missing", t.c.Name)})
+		t.daemon.log.Info("folder not found", zap.String("target", t.config.Name))
+		t.daemon.events.publish(Event{Kind: Unplugged, Target: t.config.Name, Result: fmt.Sprintf("The folder of %q is missing", t.config.Name)})
 	}
 }
 
@@ -327,9 +327,9 @@ func (t *target) lookFor(disks []disk.Disk) bool {
 	}
 	t.told = false
 	t.flushed = true
-	t.came = time.Time{}
+	t.pluggedInAt = time.Time{}
 	if t.here {
-		t.came = time.Now()
+		t.pluggedInAt = time.Now()
 	}
 	return true
 }
@@ -337,7 +337,7 @@ func (t *target) lookFor(disks []disk.Disk) bool {
 // appeared reports whether the disk was plugged in since the last call, and is not mounted yet. A disk that was
 // mounted before is not reported, because its owner has unmounted it.
 func (t *target) appeared() bool {
-	connected := t.d.c.device(t.c.Disk) != ""
+	connected := t.daemon.config.device(t.config.Disk) != ""
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	fresh := connected && !t.connected
@@ -350,13 +350,13 @@ func (t *target) appeared() bool {
 
 // mount mounts the disk, unless a desktop has done it.
 func (t *target) mount() {
-	if t.isHere() || t.d.ctx.Err() != nil {
+	if t.isHere() || t.daemon.ctx.Err() != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(t.d.ctx, mountLimit)
+	ctx, cancel := context.WithTimeout(t.daemon.ctx, mountLimit)
 	defer cancel()
-	if err := t.d.c.mount(ctx, t.c.Disk); err != nil {
-		t.d.log.Warn("the disk is plugged in, but the service cannot mount it", zap.String("target", t.c.Name), zap.Error(err))
+	if err := t.daemon.config.mount(ctx, t.config.Disk); err != nil {
+		t.daemon.log.Warn("the disk is plugged in, but the service cannot mount it", zap.String("target", t.config.Name), zap.Error(err))
 		t.mu.Lock()
 		t.refused = t.connected
 		t.mu.Unlock()
@@ -364,17 +364,17 @@ func (t *target) mount() {
 }
 
 // on reports whether d is the target's disk.
-func (t *target) on(d disk.Disk) bool { return strings.EqualFold(d.UUID, t.c.Disk) }
+func (t *target) on(d disk.Disk) bool { return strings.EqualFold(d.UUID, t.config.Disk) }
 
 // work is [target.use] for a backup or a task. It asks the user to keep a new disk plugged in.
 func (t *target) work() (done func()) {
 	done = t.use()
 	t.mu.Lock()
-	tell := !t.came.IsZero() && !t.told
+	tell := !t.pluggedInAt.IsZero() && !t.told
 	t.told = t.told || tell
 	t.mu.Unlock()
 	if tell {
-		t.d.news(fmt.Sprintf("Backing up to %q. Keep it plugged in.", t.c.Name))
+		t.daemon.news(fmt.Sprintf("Backing up to %q. Keep it plugged in.", t.config.Name))
 	}
 	return done
 }
@@ -394,40 +394,40 @@ func (t *target) endUse() {
 	t.working--
 	idle := t.working == 0 && t.here
 	path := t.disk.Path
-	came := t.came
+	came := t.pluggedInAt
 	t.mu.Unlock()
-	if !idle || t.c.Disk == "" {
+	if !idle || t.config.Disk == "" {
 		return
 	}
 
-	if err := t.d.c.flush(path); err != nil {
-		t.d.log.Warn("the disk is not safe to remove", zap.String("target", t.c.Name), zap.Error(err))
+	if err := t.daemon.config.flush(path); err != nil {
+		t.daemon.log.Warn("the disk is not safe to remove", zap.String("target", t.config.Name), zap.Error(err))
 		return
 	}
 
 	// The free space has changed.
-	t.d.lookForDisks()
+	t.daemon.lookForDisks()
 	held, _ := t.store().Held()
 	complete := !held && !came.IsZero() && t.savedSince(came) && !t.expectsWork()
 
 	t.mu.Lock()
 	// Other work may have begun meanwhile.
 	t.flushed = t.working == 0
-	tell := t.flushed && complete && !t.came.IsZero()
+	tell := t.flushed && complete && !t.pluggedInAt.IsZero()
 	if tell {
-		t.came = time.Time{}
+		t.pluggedInAt = time.Time{}
 	}
 	t.mu.Unlock()
 
 	if tell {
-		t.d.news(fmt.Sprintf("Done. You can unplug %q.", t.c.Name))
+		t.daemon.news(fmt.Sprintf("Done. You can unplug %q.", t.config.Name))
 	}
 }
 
 // held reports whether a command, the page or the S3 endpoint uses the disk. If one has ended since the last call, held
 // flushes the disk, and waits a moment for this.
 func (t *target) held() bool {
-	if t.c.Disk == "" || t.c.Of != "" {
+	if t.config.Disk == "" || t.config.Of != "" {
 		return false
 	}
 	held, last := t.store().Held()
@@ -454,15 +454,15 @@ func (t *target) held() bool {
 
 // savedSince returns whether every folder was saved at the target since then, also by its second entry.
 func (t *target) savedSince(then time.Time) bool {
-	return !slices.ContainsFunc(t.d.now.Load().jobs, func(j *job) bool {
-		return j.t.first() == t && j.saved().Before(then) && !j.f.missing()
+	return !slices.ContainsFunc(t.daemon.current.Load().jobs, func(j *job) bool {
+		return j.target.primary() == t && j.saved().Before(then) && !j.folder.missing()
 	})
 }
 
 // expectsWork reports whether a backup is due. For a disk, it also reports a backup or a task that may start before
 // the user has unplugged the disk.
 func (t *target) expectsWork() bool {
-	if t.c.Disk == "" {
+	if t.config.Disk == "" {
 		return t.backsUp(0)
 	}
 	_, task := t.dueTask(unplugTime)
@@ -471,20 +471,20 @@ func (t *target) expectsWork() bool {
 
 // backsUp reports whether a backup to the target runs, or is due within a time.
 func (t *target) backsUp(within time.Duration) bool {
-	return slices.ContainsFunc(t.d.now.Load().jobs, func(j *job) bool {
+	return slices.ContainsFunc(t.daemon.current.Load().jobs, func(j *job) bool {
 		wait, _ := j.due(time.Now())
 		age, _, _ := j.running()
-		return j.t.first() == t && (age > 0 || wait <= within)
+		return j.target.primary() == t && (age > 0 || wait <= within)
 	})
 }
 
-// place waits until a backup may run. While all places are taken, it stops the backup that has run longest. That backup
-// writes a checkpoint, and continues at the place for long backups. So small folders never wait until large ones are
+// acquireSlot waits until a backup may run. While all slots are taken, it stops the backup that has run longest. That backup
+// writes a checkpoint, and continues in the slot for long backups. So small folders never wait until large ones are
 // complete.
-func (t *target) place(ctx context.Context, long bool) (leave func(), ok bool) {
-	room := t.places
+func (t *target) acquireSlot(ctx context.Context, long bool) (leave func(), ok bool) {
+	room := t.slots
 	if long {
-		room = t.long
+		room = t.longSlot
 	}
 	tick := time.NewTicker(roomCheck)
 	defer tick.Stop()
@@ -526,11 +526,11 @@ func (t *target) makeRoom(forLong bool) {
 	}
 }
 
-// see updates what r says about the disk of the target.
-func (t *target) see(r *targetRecord) {
+// updateDiskRecord updates what r says about the disk of the target.
+func (t *target) updateDiskRecord(r *targetRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.c.Disk != "" && (t.here || r.Seen.IsZero()) {
+	if t.config.Disk != "" && (t.here || r.Seen.IsZero()) {
 		r.Seen = time.Now().Round(0)
 		r.Free = t.disk.Free
 		r.Size = t.disk.Size

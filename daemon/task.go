@@ -61,17 +61,17 @@ func (r *taskRecord) reached(part upkeep.Part, well bool) {
 
 // tasks returns the tasks of the target. A second entry has none.
 func (t *target) tasks() []upkeep.Task {
-	if t.c.Of != "" {
+	if t.config.Of != "" {
 		return nil
 	}
-	return t.d.now.Load().tasks
+	return t.daemon.current.Load().tasks
 }
 
 // record returns the record of a task. It plans a new task, and one whose interval has become shorter.
 func (t *target) record(task upkeep.Task) (r taskRecord) {
-	t.d.state.read(func(c *contents) {
-		all := c.target(t.c.Name).Tasks
-		now := t.d.clock()
+	t.daemon.state.read(func(c *contents) {
+		all := c.target(t.config.Name).Tasks
+		now := t.daemon.clock()
 
 		var known bool
 		r, known = all[task.Name]
@@ -85,14 +85,14 @@ func (t *target) record(task upkeep.Task) (r taskRecord) {
 	return r
 }
 
-// settle delays the tasks after a start, after sleep, and after a disk was plugged in, so that backups go first.
-func (t *target) settle() {
+// delayTasks delays the tasks after a start, after sleep, and after a disk was plugged in, so that backups go first.
+func (t *target) delayTasks() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.settled = t.d.clock() + jitter(taskSettle, 2)
+	t.tasksFrom = t.daemon.clock() + jitter(taskSettle, 2)
 
 	// The user may wait for a disk, so its task asks for the turn again.
-	if t.c.Disk != "" {
+	if t.config.Disk != "" {
 		t.waited = 0
 	}
 }
@@ -115,16 +115,16 @@ func (t *target) runTasks(ctx context.Context) {
 // the user waits to unplug it.
 func (t *target) tasksWait() bool {
 	t.mu.Lock()
-	early := t.d.clock() < t.settled
+	early := t.daemon.clock() < t.tasksFrom
 	t.mu.Unlock()
-	return early && (t.c.Disk == "" || t.backsUp(0))
+	return early && (t.config.Disk == "" || t.backsUp(0))
 }
 
 // dueTask returns the first task that is due within a time, and may run.
 func (t *target) dueTask(within time.Duration) (next upkeep.Task, due bool) {
 	for _, task := range t.tasks() {
-		if t.record(task).Due <= t.d.clock()+within {
-			return task, t.isHere() && t.d.pauseLeft() == 0 && t.hold() == ""
+		if t.record(task).Due <= t.daemon.clock()+within {
+			return task, t.isHere() && t.daemon.pauseLeft() == 0 && t.hold() == ""
 		}
 	}
 	return next, false
@@ -147,17 +147,17 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	defer cancel(nil)
 	t.setTask(task.Name, cancel)
 
-	log := t.d.log.With(zap.String("task", task.Name), zap.String("target", t.c.Name))
+	log := t.daemon.log.With(zap.String("task", task.Name), zap.String("target", t.config.Name))
 	log.Info("task began")
 	began := time.Now()
-	result, err := task.Run(ctx, t.c.Name, r.next())
+	result, err := task.Run(ctx, t.config.Name, r.next())
 	t.setTask("", nil)
 	if errors.Is(err, disk.ErrAway) {
-		t.found(false)
+		t.setPresent(false)
 		cancel(err)
 	}
 
-	e := Event{Kind: TaskDone, Task: task.Name, Target: t.c.Name, Result: result.Text, Took: time.Since(began)}
+	e := Event{Kind: TaskDone, Task: task.Name, Target: t.config.Name, Result: result.Text, Took: time.Since(began)}
 	now := time.Now().Round(0)
 	wait := jitter(task.Every, 10)
 	switch {
@@ -195,11 +195,11 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	}
 
 	if e.Kind != TaskStopped {
-		r.Due = t.d.clock() + wait
-		t.d.state.change(func(c *contents) { c.target(t.c.Name).Tasks[task.Name] = r })
+		r.Due = t.daemon.clock() + wait
+		t.daemon.state.change(func(c *contents) { c.target(t.config.Name).Tasks[task.Name] = r })
 	}
-	t.d.metrics.ended(e)
-	t.d.events.publish(e)
+	t.daemon.metrics.ended(e)
+	t.daemon.events.publish(e)
 }
 
 // takeTurn reports whether a due task may run now. If so, the caller calls release afterwards.
@@ -222,7 +222,7 @@ func (t *target) takeTurn(task upkeep.Task) (release func(), ok bool) {
 		return release, true
 	}
 	if first {
-		t.d.log.Info("task waits for its turn", zap.String("task", task.Name), zap.String("target", t.c.Name))
+		t.daemon.log.Info("task waits for its turn", zap.String("task", task.Name), zap.String("target", t.config.Name))
 
 		// The end of a use tells the user that she can unplug the disk.
 		done := t.use()
@@ -260,7 +260,7 @@ type TaskStatus struct {
 
 func (t *target) taskStatus() []TaskStatus {
 	t.mu.Lock()
-	running, settled := t.task, t.settled
+	running, settled := t.task, t.tasksFrom
 	t.mu.Unlock()
 
 	all := []TaskStatus{}
@@ -269,7 +269,7 @@ func (t *target) taskStatus() []TaskStatus {
 		s := TaskStatus{Name: task.Name, Running: running == task.Name, LastRun: r.LastRun, LastOK: r.LastOK, Result: r.Result,
 			Error: r.Error, Hint: r.Hint, found: r.Found}
 		if !s.Running {
-			s.Next = time.Now().Round(0).Add(max(max(r.Due, settled)-t.d.clock(), 0))
+			s.Next = time.Now().Round(0).Add(max(max(r.Due, settled)-t.daemon.clock(), 0))
 		}
 		all = append(all, s)
 	}

@@ -197,7 +197,7 @@ func TestTaskCatchUp(t *testing.T) {
 			t.Errorf("%d runs after five weeks off", n)
 		}
 		clock.set(func() { clock.slept += 3 * week })
-		b.now.Load().targets[0].settle() // what watchConditions does
+		b.current.Load().targets[0].delayTasks() // what watchConditions does
 		time.Sleep(time.Hour)
 		if n := c.runs(); n != 3 {
 			t.Errorf("%d runs after three weeks of sleep", n)

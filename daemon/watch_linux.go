@@ -29,9 +29,9 @@ const eventBuffer = 4096
 
 // watcher has an inotify watch on each directory of a folder, except on excluded ones.
 type watcher struct {
-	f    *folder
-	root string // path of the folder, or of its parent if it is a file
-	only string // name of that file
+	folder *folder
+	root   string // path of the folder, or of its parent if it is a file
+	only   string // name of that file
 
 	trouble signal                 // sent when events were lost, or the inotify instance was replaced
 	lost    atomic.Bool            // some watches may be missing; the next full scan adds them
@@ -51,7 +51,7 @@ type watcher struct {
 }
 
 func newWatcher(f *folder) *watcher {
-	return &watcher{f: f, trouble: newSignal(), dirs: make(map[string]inode), paths: make(map[inode]string)}
+	return &watcher{folder: f, trouble: newSignal(), dirs: make(map[string]inode), paths: make(map[inode]string)}
 }
 
 // mounts are the file systems of a folder.
@@ -65,7 +65,7 @@ func (w *watcher) readMounts(root string) *mounts {
 	table := disk.MountsAround(root)
 	maps.DeleteFunc(table, func(point, _ string) bool {
 		rel, inside := below(root, point)
-		return inside && w.f.ignore.Excludes(rel, true)
+		return inside && w.folder.ignore.Excludes(rel, true)
 	})
 	return &mounts{root: root, table: table}
 }
@@ -82,16 +82,16 @@ func (w *watcher) checkMounts() {
 	if !maps.Equal(before.table, now.table) {
 		w.mounts.CompareAndSwap(before, now)
 		w.lost.Store(true)
-		w.f.changed(everything, written)
+		w.folder.changed(everything, written)
 	}
 }
 
 // sync adds missing watches. It is called before each full scan.
 func (w *watcher) sync() {
 	if _, simulated := env.As[Env](); simulated {
-		w.f.mu.Lock()
-		defer w.f.mu.Unlock()
-		w.f.watch = WatchStatus{Mode: "watching"}
+		w.folder.mu.Lock()
+		defer w.folder.mu.Unlock()
+		w.folder.watch = WatchStatus{Mode: "watching"}
 		return
 	}
 
@@ -102,7 +102,7 @@ func (w *watcher) sync() {
 		w.close() // after a missed rename, watches have wrong names
 	}
 
-	if config.OnShare(w.f.c.Path) { // it may hang, and the system reports only the changes of this machine
+	if config.OnShare(w.folder.config.Path) { // it may hang, and the system reports only the changes of this machine
 		w.close()
 		w.report(nil)
 		return
@@ -129,10 +129,10 @@ func (w *watcher) sync() {
 
 	w.report(nil)
 	if lost {
-		w.f.changed(everything, written) // all jobs have missed the changes since close
+		w.folder.changed(everything, written) // all jobs have missed the changes since close
 	}
 	if w.limited && !limited {
-		w.f.d.log.Warn("watch limit reached", zap.String("folder", w.f.c.Name),
+		w.folder.daemon.log.Warn("watch limit reached", zap.String("folder", w.folder.config.Name),
 			zap.Int("watched", len(w.dirs)), zap.String("hint", limitHint))
 	}
 }
@@ -154,8 +154,8 @@ func (w *watcher) quota() int {
 		return math.MaxInt
 	}
 	limit -= limit / 4
-	for _, f := range w.f.d.now.Load().folders {
-		if f != w.f {
+	for _, f := range w.folder.daemon.current.Load().folders {
+		if f != w.folder {
 			f.mu.Lock()
 			limit -= f.watch.Directories
 			f.mu.Unlock()
@@ -181,12 +181,12 @@ func (w *watcher) findMounts() {
 
 // open finds the root and creates the inotify instance, unless it exists.
 func (w *watcher) open() error {
-	info, err := os.Stat(w.f.c.Path)
+	info, err := os.Stat(w.folder.config.Path)
 	if err != nil {
 		return err
 	}
 
-	w.root, w.only = w.f.c.Path, ""
+	w.root, w.only = w.folder.config.Path, ""
 	if !info.IsDir() {
 		// A backup follows a link to a file.
 		w.root, err = filepath.EvalSymlinks(w.root)
@@ -247,15 +247,15 @@ func (w *watcher) report(err error) {
 		st.Error = limitError
 		st.Hint = limitHint
 	}
-	w.f.mu.Lock()
-	w.f.watch = st
-	w.f.mu.Unlock()
+	w.folder.mu.Lock()
+	w.folder.watch = st
+	w.folder.mu.Unlock()
 }
 
 // run handles events until ctx is done.
 func (w *watcher) run(ctx context.Context) {
 	if e, simulated := env.As[Env](); simulated {
-		e.WatchFolder(ctx, w.f.c.Path, func(path string) { w.f.changed(path, written) })
+		e.WatchFolder(ctx, w.folder.config.Path, func(path string) { w.folder.changed(path, written) })
 		return
 	}
 
@@ -278,7 +278,7 @@ func (w *watcher) run(ctx context.Context) {
 		case <-w.trouble:
 			if w.lost.Load() {
 				w.sync()
-				w.f.overflowed()
+				w.folder.overflowed()
 			}
 		case e, ok := <-events:
 			if ok {
@@ -298,7 +298,7 @@ func (w *watcher) ended(events <-chan fsnotify.Event) {
 	if w.fs != nil && w.fs.Events == events {
 		w.close()
 		w.lost.Store(true)
-		w.f.changed(everything, written)
+		w.folder.changed(everything, written)
 	}
 }
 
@@ -315,7 +315,7 @@ func (w *watcher) handle(e fsnotify.Event) {
 	w.mu.Unlock()
 	if only != "" {
 		if name := filepath.Base(path); name == only || isLogOf(name, only) {
-			w.f.changed(w.f.c.Path, written) // the backup does not know the file by its name behind a symlink
+			w.folder.changed(w.folder.config.Path, written) // the backup does not know the file by its name behind a symlink
 		}
 		return
 	}
@@ -326,18 +326,18 @@ func (w *watcher) handle(e fsnotify.Event) {
 		info, err := os.Lstat(path)
 		dir = err == nil && info.IsDir()
 	}
-	if rel, inside := below(root, path); inside && w.f.ignore.Match(rel, dir) {
+	if rel, inside := below(root, path); inside && w.folder.ignore.Match(rel, dir) {
 		return
 	}
-	w.f.d.metrics.events.Inc()
+	w.folder.daemon.metrics.events.Inc()
 	if !dir && !watched {
-		w.f.changed(path, changeOf(e))
+		w.folder.changed(path, changeOf(e))
 		return
 	}
 
 	if path == root && e.Op != fsnotify.Chmod {
 		w.lost.Store(true)
-		w.f.changed(everything, written)
+		w.folder.changed(everything, written)
 		return
 	}
 	if !watched || e.Op != fsnotify.Chmod {
@@ -345,7 +345,7 @@ func (w *watcher) handle(e fsnotify.Event) {
 	}
 
 	// Tell the jobs last. Their backups scan everything below path, and so find the changes that had no watch.
-	w.f.changed(path, directory)
+	w.folder.changed(path, directory)
 }
 
 // rewatch makes the watches at and below path match the directories that are there now. It asks the disk, because
@@ -421,7 +421,7 @@ func (w *watcher) add(top string) {
 			backupReports := errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) ||
 				errors.Is(err, os.ErrPermission)
 			if !backupReports && !errors.Is(err, errSecondPath) {
-				w.f.d.log.Warn("watching", zap.String("folder", w.f.c.Name), zap.Error(err))
+				w.folder.daemon.log.Warn("watching", zap.String("folder", w.folder.config.Name), zap.Error(err))
 			}
 			continue
 		}
@@ -512,7 +512,7 @@ func (w *watcher) list(dir string, queue []string) []string {
 		for _, e := range entries {
 			full := filepath.Join(dir, e.Name())
 			rel, ok := below(w.root, full)
-			if !e.IsDir() || !ok || w.shares[full] || w.f.ignore.Match(rel, true) || isZFSControl(full) {
+			if !e.IsDir() || !ok || w.shares[full] || w.folder.ignore.Match(rel, true) || isZFSControl(full) {
 				continue
 			}
 
@@ -520,7 +520,7 @@ func (w *watcher) list(dir string, queue []string) []string {
 			if err != nil {
 				continue
 			}
-			leavesFileSystem := w.f.c.Options.OneFileSystem && device(info) != w.device
+			leavesFileSystem := w.folder.config.Options.OneFileSystem && device(info) != w.device
 			isMountPoint := device(info) != device(self)
 			if leavesFileSystem || (isMountPoint && osfs.Snapshots(full, device(info))) {
 				continue
@@ -529,7 +529,7 @@ func (w *watcher) list(dir string, queue []string) []string {
 		}
 		if err != nil { // io.EOF, or the directory is gone
 			if !errors.Is(err, io.EOF) {
-				w.f.d.log.Debug("listing", zap.Error(err))
+				w.folder.daemon.log.Debug("listing", zap.Error(err))
 			}
 			return queue
 		}

@@ -32,7 +32,7 @@ func watch(t *testing.T, root string, change func(*folderPlan)) watching {
 	d := newDaemon(t.Context(), alone(t.TempDir()).Config)
 	f := newFolder(d, c)
 	j := newJob(newTarget(d, targetPlan{Name: "home"}, new(fakeRepo)), f)
-	d.now.Store(&parts{m: d.Machine(), jobs: []*job{j}})
+	d.current.Store(&parts{machine: d.Machine(), jobs: []*job{j}})
 	f.watcher.sync()
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -41,7 +41,7 @@ func watch(t *testing.T, root string, change func(*folderPlan)) watching {
 	return watching{j, f.watcher, root}
 }
 
-func (w watching) state() WatchStatus { return w.f.status(nil).Watch }
+func (w watching) state() WatchStatus { return w.folder.status(nil).Watch }
 
 // seen reports whether the watcher has reported a change since the last call. It waits for one, and longer if must is
 // set.
@@ -74,7 +74,7 @@ func (w watching) settle() {
 			quiet = quiet && time.Since(p.last) > 100*time.Millisecond // a busy machine delivers events late
 		}
 		if quiet {
-			w.changes = newChanges(w.f.c.Folder)
+			w.changes = newChanges(w.folder.config.Folder)
 		}
 		w.mu.Unlock()
 		if quiet {
@@ -301,7 +301,7 @@ func TestWatchRoot(t *testing.T) {
 func TestWatchOverflow(t *testing.T) {
 	root := t.TempDir()
 	w := watch(t, root, nil)
-	events := w.d.Subscribe(t.Context())
+	events := w.daemon.Subscribe(t.Context())
 	w.w.mu.Lock()
 	old := w.w.fs
 	w.w.mu.Unlock()
@@ -338,7 +338,7 @@ func TestWatchMovedAndRemoved(t *testing.T) {
 	for len(w.w.trouble) > 0 { // the signal that watching has begun
 		time.Sleep(time.Millisecond)
 	}
-	events := w.d.Subscribe(t.Context())
+	events := w.daemon.Subscribe(t.Context())
 	for i := range many {
 		rename(t, name(i), name(i)+"x")
 		if err := os.Remove(name(i) + "x"); err != nil {
@@ -396,7 +396,7 @@ func TestWatchQuota(t *testing.T) {
 	if st := w.state(); st.Mode != "limited" || st.Directories != 30 {
 		t.Errorf("got %+v", st)
 	}
-	w.d.now.Store(&parts{m: w.d.Machine(), jobs: []*job{w.job}, folders: []*folder{w.f, {watch: WatchStatus{Directories: 20}}}})
+	w.daemon.current.Store(&parts{machine: w.daemon.Machine(), jobs: []*job{w.job}, folders: []*folder{w.folder, {watch: WatchStatus{Directories: 20}}}})
 	w.w.sync()
 	if st := w.state(); st.Mode != "limited" || st.Directories != 10 {
 		t.Errorf("next to another folder: %+v", st)

@@ -18,14 +18,14 @@ import (
 // watcher watches a whole folder through one handle. fsnotify would open each directory, and Windows does not let users
 // rename the parents of open directories.
 type watcher struct {
-	f *folder
+	folder *folder
 
 	mu    sync.Mutex
 	stop  func() // ends the current watch
 	ended bool   // run has returned
 }
 
-func newWatcher(f *folder) *watcher { return &watcher{f: f, stop: func() {}} }
+func newWatcher(f *folder) *watcher { return &watcher{folder: f, stop: func() {}} }
 
 // sync starts a new watch, because the path may lead to another folder now. It is called before each scan. When it
 // returns, Windows records all changes.
@@ -38,7 +38,7 @@ func (w *watcher) sync() {
 	defer w.stop() // after the new watch has begun, so that no change falls in between
 	w.stop = func() {}
 
-	t, err := watchTree(w.f.c.Path)
+	t, err := watchTree(w.folder.config.Path)
 	st := WatchStatus{Mode: "watching", Directories: 1}
 	if err != nil {
 		st = WatchStatus{Mode: "failed", Error: err.Error()}
@@ -52,9 +52,9 @@ func (w *watcher) sync() {
 		}
 	}
 
-	w.f.mu.Lock()
-	w.f.watch = st
-	w.f.mu.Unlock()
+	w.folder.mu.Lock()
+	w.folder.watch = st
+	w.folder.mu.Unlock()
 }
 
 // checkMounts does nothing, because Windows reports a new mount point as a change of its directory.
@@ -76,7 +76,7 @@ func (w *watcher) read(t *treeWatch) {
 		err := windows.GetOverlappedResult(t.dir, &t.request, &n, true)
 		overflowed := errors.Is(err, windows.ERROR_NOTIFY_ENUM_DIR) || (err == nil && n == 0)
 		if overflowed {
-			w.f.overflowed()
+			w.folder.overflowed()
 			err, n = nil, 0
 		}
 
@@ -93,8 +93,8 @@ func (w *watcher) read(t *treeWatch) {
 		}
 
 		if !errors.Is(err, windows.ERROR_OPERATION_ABORTED) {
-			w.f.d.log.Warn("watching", zap.String("folder", w.f.c.Name), zap.Error(err))
-			w.f.changed(everything, written) // the scan starts another watch
+			w.folder.daemon.log.Warn("watching", zap.String("folder", w.folder.config.Name), zap.Error(err))
+			w.folder.changed(everything, written) // the scan starts another watch
 		}
 		return
 	}
@@ -107,7 +107,7 @@ var shortName = regexp.MustCompile(`(^|\\)[^a-z\\~]{1,6}~\d+(\.[^a-z\\.]{1,3})?(
 func (w *watcher) handle(t *treeWatch, name string, action uint32) {
 	if t.only != "" {
 		if strings.EqualFold(name, t.only) {
-			w.f.changed(w.f.c.Path, written)
+			w.folder.changed(w.folder.config.Path, written)
 		}
 		return
 	}
@@ -115,23 +115,23 @@ func (w *watcher) handle(t *treeWatch, name string, action uint32) {
 	full := filepath.Join(t.root, name)
 	info, err := os.Lstat(full)
 	dir := err == nil && info.IsDir()
-	if w.f.ignore.Excludes(filepath.ToSlash(name), dir) {
+	if w.folder.ignore.Excludes(filepath.ToSlash(name), dir) {
 		return
 	}
-	w.f.d.metrics.events.Inc()
+	w.folder.daemon.metrics.events.Inc()
 
 	switch {
 	case shortName.MatchString(name):
-		w.f.changed(everything, written)
+		w.folder.changed(everything, written)
 	case dir && action == windows.FILE_ACTION_MODIFIED: // a file in it has its own event, or is excluded
 	case dir:
-		w.f.changed(full, directory)
+		w.folder.changed(full, directory)
 	case action == windows.FILE_ACTION_ADDED, action == windows.FILE_ACTION_RENAMED_NEW_NAME:
-		w.f.changed(full, created)
+		w.folder.changed(full, created)
 	case action == windows.FILE_ACTION_MODIFIED:
-		w.f.changed(full, written)
+		w.folder.changed(full, written)
 	default:
-		w.f.changed(full, removed)
+		w.folder.changed(full, removed)
 	}
 }
 

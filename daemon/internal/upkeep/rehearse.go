@@ -112,7 +112,7 @@ func rehearseDump(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, 
 	if err != nil {
 		return "", err
 	}
-	dump := &firstError{r: file}
+	dump := &firstError{reader: file}
 	tables, err := server.Rehearse(ctx, dump, file.Size())
 	switch {
 	case dump.err != nil || ctx.Err() != nil:
@@ -127,12 +127,12 @@ func rehearseDump(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, 
 
 // firstError remembers why a reader has failed.
 type firstError struct {
-	r   io.Reader
-	err error
+	reader io.Reader
+	err    error
 }
 
 func (f *firstError) Read(b []byte) (int, error) {
-	n, err := f.r.Read(b)
+	n, err := f.reader.Read(b)
 	if err != io.EOF {
 		f.err = cmp.Or(f.err, err)
 	}

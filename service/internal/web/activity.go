@@ -23,8 +23,8 @@ const (
 	together   = 10 * time.Minute // backups of the same changes to several targets share a line if they are so close
 )
 
-// line is an event in the activity.
-type line struct {
+// activityLine is an event in the activity.
+type activityLine struct {
 	Day, Time    string
 	Text, Detail string
 	Tone         string // "", "ok", "warn" or "bad"
@@ -36,9 +36,9 @@ type line struct {
 }
 
 func (w *Web) activity(*http.Request) (page, error) {
-	var days [][]line
+	var days [][]activityLine
 	n := 0
-	for _, e := range w.c.Service.Activity() {
+	for _, e := range w.config.Service.Activity() {
 		l := describe(e, time.Now())
 		if len(days) == 0 || days[len(days)-1][0].Day != l.Day {
 			if n >= shownLines {
@@ -58,7 +58,7 @@ func (w *Web) activity(*http.Request) (page, error) {
 }
 
 // sameBackup reports whether a later line describes a backup of the same changes to other targets.
-func (l line) sameBackup(later line) bool {
+func (l activityLine) sameBackup(later activityLine) bool {
 	if l.Targets == nil || later.Folder.Path != l.Folder.Path {
 		return false
 	}
@@ -70,8 +70,8 @@ func (l line) sameBackup(later line) bool {
 }
 
 // describe returns the line for an event of [Service.Activity].
-func describe(e daemon.Event, now time.Time) line {
-	l := line{Time: e.Time.In(calendar.Zone()).Format("15:04"), Text: e.Result, Tone: "ok"}
+func describe(e daemon.Event, now time.Time) activityLine {
+	l := activityLine{Time: e.Time.In(calendar.Zone()).Format("15:04"), Text: e.Result, Tone: "ok"}
 	l.Day = strings.TrimSuffix(human.When(e.Time, now), " "+l.Time)
 
 	switch e.Kind {

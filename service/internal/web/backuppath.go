@@ -101,7 +101,7 @@ func (w *Web) history(ctx context.Context, form url.Values) (backupPath, *histor
 	if err != nil {
 		return p, nil, err
 	}
-	h, err := w.c.History(ctx, p.Machine)
+	h, err := w.config.History(ctx, p.Machine)
 	return p, h, err
 }
 
@@ -128,7 +128,7 @@ func (w *Web) picked(r *http.Request) (all []version, err error) {
 		form, _ := url.ParseQuery(strings.TrimPrefix(pick, "?")) // without a path, nothing is found
 		p, err := parseBackupPath(form)
 		if err == nil && h == nil { // a view shows the files of one machine
-			h, err = w.c.Service.History(r.Context(), p.Machine)
+			h, err = w.config.Service.History(r.Context(), p.Machine)
 		}
 		if err != nil {
 			return nil, err

@@ -132,14 +132,14 @@ func (w *Web) restore(r *http.Request) (page, error) {
 		return page{}, err
 	}
 
-	b := &restoreView{backupPath: p, Word: typed(r, "find"), Headline: w.c.Service.Status().Headline}
+	b := &restoreView{backupPath: p, Word: typed(r, "find"), Headline: w.config.Service.Status().Headline}
 	b.Visit = w.visiting()
 	view := page{Name: "restore", Title: "Restore", Body: b}
 	if !p.At.IsZero() {
 		b.Day = p.At.In(calendar.Zone()).Format(time.DateOnly)
 	}
 
-	h, err := w.c.History(r.Context(), p.Machine)
+	h, err := w.config.History(r.Context(), p.Machine)
 	if errors.Is(err, history.ErrNoBackups) {
 		view.Live = true
 		return view, nil
@@ -148,7 +148,7 @@ func (w *Web) restore(r *http.Request) (page, error) {
 		return page{}, err
 	}
 
-	own := w.c.Machine().Settings.Host
+	own := w.config.Machine().Settings.Host
 	b.Machines = append([]string{own}, slices.DeleteFunc(slices.Clone(h.Hosts), func(s string) bool { return s == own })...)
 	switch {
 	case b.Word != "":

@@ -260,8 +260,8 @@ func (f *face) now() (screen, int) {
 	return f.screen, f.version
 }
 
-// settle waits until the flow asks or has ended, or until ctx is done.
-func (f *face) settle(ctx context.Context) {
+// waitForScreen waits until the flow asks or has ended, or until ctx is done.
+func (f *face) waitForScreen(ctx context.Context) {
 	for {
 		f.mu.Lock()
 		s, moved := f.screen, f.moved

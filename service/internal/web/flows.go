@@ -51,7 +51,7 @@ type flowButton struct {
 // button returns the button for a command such as "coffer target add", or nil if the page has no such flow.
 func (w *Web) button(command string) *flowButton {
 	command = strings.TrimPrefix(command, "sudo ")
-	for _, o := range w.c.Flows {
+	for _, o := range w.config.Flows {
 		rest, named := strings.CutPrefix(command, "coffer "+o.Command)
 		arguments, spaced := strings.CutPrefix(rest, " ")
 		asksForThem := spaced && o.Arguments != nil && o.Arguments.MatchString(arguments)
@@ -60,7 +60,7 @@ func (w *Web) button(command string) *flowButton {
 		}
 
 		b := &flowButton{Command: o.Command, Text: o.Button}
-		if w.c.User == 0 {
+		if w.config.User == 0 {
 			b.Sudo = "sudo " + command
 		}
 		return b
@@ -70,14 +70,14 @@ func (w *Web) button(command string) *flowButton {
 
 // startFlow starts the flow that a form names. If another flow runs, it shows that one.
 func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
-	i := slices.IndexFunc(w.c.Flows, func(o ask.Offer) bool { return o.Command == r.PostFormValue("flow") })
+	i := slices.IndexFunc(w.config.Flows, func(o ask.Offer) bool { return o.Command == r.PostFormValue("flow") })
 	if i < 0 {
 		return errNoPage
 	}
-	offer := w.c.Flows[i]
+	offer := w.config.Flows[i]
 
 	// The browser belongs to an ordinary user, who must not get root's key.
-	if w.c.User == 0 {
+	if w.config.User == 0 {
 		hint := "Type in a terminal: sudo coffer " + offer.Command
 		return &pageError{http.StatusForbidden, "These are the backups of the whole computer.", hint}
 	}
@@ -93,12 +93,12 @@ func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
 // report, so it cannot forget to.
 func (w *Web) watched(o ask.Offer) ask.Flow {
 	return func(ctx context.Context, f ask.Face) error {
-		witness := &witness{Face: f, service: w.c.Service, offer: o, targets: targetsOf(w.c.Machine().File)}
+		witness := &witness{Face: f, service: w.config.Service, offer: o, targets: targetsOf(w.config.Machine().File)}
 		defer func() {
 			witness.checkTargets()
 
 			// The overview shows a mistake in the settings.
-			w.c.ReloadSettings()
+			w.config.ReloadSettings()
 		}()
 		return o.Flow(ctx, witness)
 	}

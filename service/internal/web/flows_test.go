@@ -160,7 +160,7 @@ func TestChangedTargetCausesAlert(t *testing.T) {
 			return after(ctx, f)
 		}})
 		u.start("add")
-		w.wizard.current().settle(t.Context())
+		w.wizard.current().waitForScreen(t.Context())
 		s.wasAsked(t, "A place for your backups was changed in a browser")
 
 		w.Close()

@@ -15,8 +15,8 @@ const (
 
 // events tells an open page when to reload. While the stream is open, the page also knows that this process runs.
 func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
-	events := w.c.Service.Subscribe(r.Context())
-	w.stream(rw, r, w.c.Stop, liveEvery, liveRefresh, func() (changed bool) {
+	events := w.config.Service.Subscribe(r.Context())
+	w.stream(rw, r, w.config.Stop, liveEvery, liveRefresh, func() (changed bool) {
 		for range len(events) {
 			e := <-events
 			changed = changed || e.Kind != daemon.Changed

@@ -15,7 +15,7 @@ import (
 
 // lossFolder returns the folder that a button of a loss names.
 func (w *Web) lossFolder(r *http.Request) (config.Folder, error) {
-	folders := w.c.Machine().Settings.Folders
+	folders := w.config.Machine().Settings.Folders
 	i := slices.IndexFunc(folders, func(f config.Folder) bool { return f.Name == r.FormValue("folder") })
 	if i < 0 {
 		return config.Folder{}, &pageError{http.StatusConflict, "This folder is no longer backed up.", ""}
@@ -32,7 +32,7 @@ func (w *Web) putBackLost(r *http.Request) (page, error) {
 
 	// The restore ends even if the user closes the page.
 	ctx := context.WithoutCancel(r.Context())
-	h, err := w.c.Service.History(r.Context(), "")
+	h, err := w.config.Service.History(r.Context(), "")
 	if err != nil {
 		return page{}, err
 	}
@@ -63,7 +63,7 @@ func (w *Web) putBackLost(r *http.Request) (page, error) {
 	for _, others := range got.Others {
 		b.Notes = append(b.Notes, others.String())
 	}
-	w.c.Service.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
+	w.config.Service.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
 
 	// Only a backup can find that the files are back. If it cannot begin, the overview says why.
 	_ = w.start(ctx, daemon.BackupRequest{Folders: []string{f.Name}})
@@ -82,7 +82,7 @@ func (w *Web) accept(r *http.Request) error {
 
 	ctx, cancel := context.WithTimeout(r.Context(), acceptTime)
 	defer cancel()
-	ends, err := w.c.Service.Backup(ctx, daemon.BackupRequest{Folders: []string{f.Name}, Accept: true}, nil)
+	ends, err := w.config.Service.Backup(ctx, daemon.BackupRequest{Folders: []string{f.Name}, Accept: true}, nil)
 	switch {
 	case ctx.Err() != nil:
 		return nil

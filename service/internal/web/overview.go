@@ -24,11 +24,11 @@ type overviewBody struct {
 
 // overview shows the first view.
 func (w *Web) overview(*http.Request) (page, error) {
-	st := w.c.Service.Status()
+	st := w.config.Service.Status()
 	b := overviewBody{Status: st, Others: st.Rest(), Tomorrow: untilMorning(calendar.Now()), CanEject: runtime.GOOS == "linux"}
 
 	// A risk is not a problem of the service, because the user would be reminded of it.
-	for _, f := range checkup.DiskRisks(w.c.Machine()) {
+	for _, f := range checkup.DiskRisks(w.config.Machine()) {
 		b.Others = append(b.Others, daemon.Problem{Minor: true, Text: human.Sentence(f.Text), Hint: f.Fix})
 	}
 
@@ -70,7 +70,7 @@ func (w *Web) start(ctx context.Context, q daemon.BackupRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
-	_, err := w.c.Service.Backup(ctx, q, func(daemon.Event) { cancel() })
+	_, err := w.config.Service.Backup(ctx, q, func(daemon.Event) { cancel() })
 	if ctx.Err() == nil {
 		return err
 	}
@@ -82,17 +82,17 @@ func (w *Web) pause(r *http.Request) error {
 	if err != nil || length < 0 {
 		return &pageError{http.StatusBadRequest, "The page sent no time.", ""}
 	}
-	w.c.Service.Pause(length)
+	w.config.Service.Pause(length)
 	return nil
 }
 
 func (w *Web) resume(*http.Request) error {
-	w.c.Service.Resume()
+	w.config.Service.Resume()
 	return nil
 }
 
 func (w *Web) eject(r *http.Request) error {
-	if err := w.c.Service.Eject(r.Context(), r.FormValue("target")); err != nil {
+	if err := w.config.Service.Eject(r.Context(), r.FormValue("target")); err != nil {
 		return &pageError{http.StatusConflict, "The disk is still in use.", "Close the programs that use it, or eject it on your desktop."}
 	}
 	return nil

@@ -158,7 +158,7 @@ func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page
 		Page:     p,
 		URL:      r.URL,
 		Sections: w.sections(),
-		Host:     w.c.Machine().Settings.Host,
+		Host:     w.config.Machine().Settings.Host,
 		Done:     messages[r.URL.Query().Get("done")],
 		Waiting:  w.wizard.waiting(),
 		button:   w.button,

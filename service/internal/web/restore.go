@@ -124,12 +124,12 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	}
 
 	b.withoutUndo(noUndo)
-	w.c.Service.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
+	w.config.Service.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
 	return page{Name: "restored", Title: "Restored", Body: b}, nil
 }
 
 func (w *Web) undo(*http.Request) error {
-	_, stay, err := history.Undo(w.c.Machine())
+	_, stay, err := history.Undo(w.config.Machine())
 	switch {
 	case errors.Is(err, history.ErrNoRestore):
 		return &pageError{http.StatusConflict, human.Sentence(err.Error()), "Only the last restore can be undone, once."}
@@ -138,7 +138,7 @@ func (w *Web) undo(*http.Request) error {
 	case len(stay) > 0:
 		return fmt.Errorf("%s: %s", stay[0].Path, stay[0].Err)
 	}
-	w.c.Service.Note(daemon.Event{Kind: daemon.Restored, Result: "The last restore was undone"})
+	w.config.Service.Note(daemon.Event{Kind: daemon.Restored, Result: "The last restore was undone"})
 	return nil
 }
 

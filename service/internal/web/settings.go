@@ -33,9 +33,9 @@ func (w *Web) edit(fn change, next string) handler {
 	return func(rw http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), viewTimeout)
 		defer cancel()
-		m := w.c.Machine()
+		m := w.config.Machine()
 		next := next
-		witness := &witness{service: w.c.Service, targets: targetsOf(m.File)}
+		witness := &witness{service: w.config.Service, targets: targetsOf(m.File)}
 		defer witness.checkTargets()
 
 		if text, _ := os.ReadFile(m.File); config.HasComments(string(text)) {
@@ -50,14 +50,14 @@ func (w *Web) reload(err error) error {
 	if err != nil {
 		return err
 	}
-	if now := w.c.Service.ReloadSettings(); now.Error != "" {
+	if now := w.config.Service.ReloadSettings(); now.Error != "" {
 		return errors.New(now.Error)
 	}
 	return nil
 }
 
 func (w *Web) settings(*http.Request) (page, error) {
-	m := w.c.Machine()
+	m := w.config.Machine()
 	u, err := config.LoadUser(m.File)
 	if err != nil {
 		return page{}, err
@@ -70,7 +70,7 @@ func (w *Web) settings(*http.Request) (page, error) {
 
 	keep := strings.Split(strings.Replace(u.Keep.String(), " then ", " ", 1), ", ")
 	return page{Name: "settings", Title: "Settings", Body: map[string]any{
-		"File": config.FolderName(m.File), "Settings": u, "Status": w.c.Service.Status(), "Metered": !*u.Power.Metered,
+		"File": config.FolderName(m.File), "Settings": u, "Status": w.config.Service.Status(), "Metered": !*u.Power.Metered,
 		"Rules": rules, "Longest": keep[len(keep)-1], "Methods": m.Ring.Profile().Ways(),
 		"KeyFlows": keyFlows(m),
 	}}, nil
@@ -109,7 +109,7 @@ func remove(what string) change {
 
 // testNotify sends a test message to everybody who is told of problems.
 func (w *Web) testNotify(r *http.Request) (failed error) {
-	for _, d := range w.c.Service.TestNotify(r.Context()) {
+	for _, d := range w.config.Service.TestNotify(r.Context()) {
 		if d.Error != "" {
 			failed = errors.Join(failed, errors.New(d.Channel+": "+d.Error))
 		}
@@ -142,7 +142,7 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 		}
 		path := filepath.Join(dir.whole(), e.Name())
 		f := &subfolder{backupPath: dir.To(path)}
-		f.Saved = slices.ContainsFunc(w.c.Machine().Settings.Folders, func(s config.Folder) bool {
+		f.Saved = slices.ContainsFunc(w.config.Machine().Settings.Folders, func(s config.Folder) bool {
 			_, in := config.Within(s.Path, path)
 			return in
 		})
@@ -176,7 +176,7 @@ func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 
-		m := w.c.Machine()
+		m := w.config.Machine()
 		all, more := setup.WithApps(r.Context(), m.Settings, f)
 		notes = append(notes, more...)
 		if len(all) == 0 {
@@ -205,7 +205,7 @@ func namedFolder(r *http.Request, u *config.User) (int, error) {
 }
 
 func (w *Web) skipForm(r *http.Request) (page, error) {
-	u := w.c.Machine().Settings
+	u := w.config.Machine().Settings
 	i, err := namedFolder(r, u)
 	if err != nil {
 		return page{}, err

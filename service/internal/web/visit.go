@@ -20,12 +20,12 @@ import (
 // Visit returns the [Service] for a machine that is not set up, and only reads backups: see [machine.Visit]. Its page
 // has only the views for browsing and restoring.
 func Visit(m *machine.Machine) Service {
-	return &visit{m: m, opened: make(map[string]*history.History)}
+	return &visit{machine: m, opened: make(map[string]*history.History)}
 }
 
 // visit runs no backups, so it has no status and no events.
 type visit struct {
-	m *machine.Machine
+	machine *machine.Machine
 
 	mu     sync.Mutex
 	opened map[string]*history.History // by host; a visit has no cache, so each listing is slow
@@ -40,15 +40,15 @@ func (v *visit) History(ctx context.Context, host string) (*history.History, err
 		return h, nil
 	}
 
-	h, err := history.Open(ctx, v.m, history.From{Host: host})
+	h, err := history.Open(ctx, v.machine, history.From{Host: host})
 	if err != nil {
-		return nil, v.m.Targets()[0].Explain(err)
+		return nil, v.machine.Targets()[0].Explain(err)
 	}
 	v.opened[host] = h
 	return h, nil
 }
 
-func (v *visit) Machine() *machine.Machine                   { return v.m }
+func (v *visit) Machine() *machine.Machine                   { return v.machine }
 func (*visit) Status() daemon.Status                         { return daemon.Status{} }
 func (*visit) Activity() []daemon.Event                      { return nil }
 func (*visit) Subscribe(context.Context) <-chan daemon.Event { return nil }
@@ -65,7 +65,7 @@ func (*visit) Backup(context.Context, daemon.BackupRequest, func(daemon.Event)) 
 }
 
 // visiting reports whether the page belongs to a [Visit].
-func (w *Web) visiting() bool { return w.c.Machine().Visit != nil }
+func (w *Web) visiting() bool { return w.config.Machine().Visit != nil }
 
 // offered returns the routes that the page has. For a visit, these are the views below /restore and their helpers.
 func (w *Web) offered(routes map[string]handler) map[string]handler {

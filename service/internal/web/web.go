@@ -73,7 +73,7 @@ type Config struct {
 // Web is the page. It is an http.Handler.
 type Web struct {
 	*access
-	c         Config
+	config    Config
 	log       *zap.Logger
 	handler   http.Handler
 	wizard    *wizard
@@ -83,7 +83,7 @@ type Web struct {
 // New returns the page. It does not listen.
 func New(c Config) *Web {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &Web{c: c, log: c.Log, access: newAccess(c.Port, c.Log), stopFlows: cancel}
+	w := &Web{config: c, log: c.Log, access: newAccess(c.Port, c.Log), stopFlows: cancel}
 	w.wizard = w.newWizard(ctx)
 
 	views := w.wizard.idle.countClicks(w.routes())

@@ -125,7 +125,7 @@ func (z *wizard) routes() map[string]handler {
 func (z *wizard) showNext(rw http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), settleTime)
 	defer cancel()
-	z.current().settle(ctx)
+	z.current().waitForScreen(ctx)
 	z.access.redirect(rw, r, "/flow")
 }
 
