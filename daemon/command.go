@@ -35,7 +35,8 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 		}
 		if err != nil {
 			f.after()
-			return nil, errhint.With(fmt.Errorf("the command before the backup failed: %w", err), "try it: "+f.config.Before)
+			return nil, errhint.With(fmt.Errorf("the command before the backup failed: %w", err),
+				"try it: "+f.config.Before)
 		}
 	}
 
@@ -52,7 +53,8 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 
 // after runs the command After, even if the service is stopping. The caller holds commands.mu.
 func (f *folder) after() {
-	fault := f.daemon.runAfterCommand(context.WithoutCancel(f.daemon.ctx), f.config.Name, owed{f.config.After, f.config.User})
+	ctx := context.WithoutCancel(f.daemon.ctx)
+	fault := f.daemon.runAfterCommand(ctx, f.config.Name, owed{f.config.After, f.config.User})
 	f.mu.Lock()
 	f.fault = fault
 	f.mu.Unlock()

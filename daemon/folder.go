@@ -58,7 +58,8 @@ func (f *folder) watches() bool {
 // missing reports whether the folder does not exist, for example after a recovery without the files. A folder with a
 // command is never missing, because the command may create it.
 func (f *folder) missing() bool {
-	return len(f.config.Command) == 0 && f.config.Bucket == "" && f.config.Before == "" && f.daemon.config.missing(f.config.Path)
+	plain := len(f.config.Command) == 0 && f.config.Bucket == "" && f.config.Before == ""
+	return plain && f.daemon.config.missing(f.config.Path)
 }
 
 // run watches until ctx is done.

@@ -21,14 +21,21 @@ func newMetrics(d *Daemon, r prometheus.Registerer) *metrics {
 	f := promauto.With(r)
 	m := &metrics{
 		runs: f.NewCounterVec(prometheus.CounterOpts{
-			Name: "backup_runs_total", Help: "Backups that ended, by result: ok, partial (files were unreadable), error, stopped.",
+			Name: "backup_runs_total",
+			Help: "Backups that ended, by result: ok, partial (files were unreadable), error, stopped.",
 		}, []string{"target", "result"}),
 		duration: f.NewHistogram(prometheus.HistogramOpts{
 			Name: "backup_duration_seconds", Help: "How long backups that saved something took.",
 			Buckets: []float64{0.1, 0.5, 1, 5, 15, 60, 300, 1800, 7200, 28800},
 		}),
-		events:    f.NewCounter(prometheus.CounterOpts{Name: "watch_events_total", Help: "Changes that the file system reported."}),
-		overflows: f.NewCounter(prometheus.CounterOpts{Name: "watch_overflows_total", Help: "Times that the system lost events."}),
+		events: f.NewCounter(prometheus.CounterOpts{
+			Name: "watch_events_total",
+			Help: "Changes that the file system reported.",
+		}),
+		overflows: f.NewCounter(prometheus.CounterOpts{
+			Name: "watch_overflows_total",
+			Help: "Times that the system lost events.",
+		}),
 		tasks: f.NewCounterVec(prometheus.CounterOpts{
 			Name: "task_runs_total", Help: "Tasks that ended, by result: ok, error, stopped.",
 		}, []string{"task", "target", "result"}),
@@ -76,7 +83,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		ch <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, v)
 	}
 
-	gauge("verdict", "0 if everything is backed up, 1 while backups are pending, 2 if something needs attention.", nil, float64(st.Headline.Level()))
+	gauge("verdict", "0 if everything is backed up, 1 while backups are pending, 2 if something needs attention.", nil,
+		float64(st.Headline.Level()))
 	gauge("paused", "1 while backups are paused.", nil, flag(st.Paused))
 
 	// Alerts need these labels before the first problem.
@@ -100,7 +108,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		target := prometheus.Labels{"target": t.Name}
 		gauge("target_present", "0 while the disk of the target is not plugged in.", target, flag(t.Here))
 		for _, x := range t.Tasks {
-			gauge("task_last_success_timestamp_seconds", "When the task last succeeded.", prometheus.Labels{"task": x.Name, "target": t.Name}, seconds(x.LastOK))
+			gauge("task_last_success_timestamp_seconds", "When the task last succeeded.",
+				prometheus.Labels{"task": x.Name, "target": t.Name}, seconds(x.LastOK))
 		}
 
 		// These values describe the worst folder.
@@ -119,7 +128,8 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 			running = running || b.State == "running"
 		}
 
-		gauge("backup_last_success_timestamp_seconds", "When the oldest of the last backups of all folders began.", target, seconds(saved))
+		gauge("backup_last_success_timestamp_seconds", "When the oldest of the last backups of all folders began.",
+			target, seconds(saved))
 		gauge("backup_failures", "Most failures of one folder since its last success.", target, float64(failures))
 		gauge("backup_in_progress", "1 while a backup runs.", target, flag(running))
 		gauge("backup_lag_seconds", "Age of the oldest change that is not saved.", target, lag)

@@ -19,7 +19,9 @@ func (d *Daemon) Pause(length time.Duration) {
 	e, end := Event{Kind: Paused}, untilResumed
 	if length > 0 {
 		end = d.clock() + min(length, never)
-		e.Until = time.Now().Add(length).Round(0) // Round removes the monotonic clock, which stops while the machine sleeps
+
+		// Round removes the monotonic clock, which stops while the machine sleeps.
+		e.Until = time.Now().Add(length).Round(0)
 	}
 	d.setPause(end, e)
 	for _, t := range d.current.Load().targets {

@@ -64,13 +64,25 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 			add(p)
 		}
 		if x := t.damage(); x != nil {
-			add(Problem{Kind: "damage", Target: t.Name, General: "a check found damage",
-				Text: fmt.Sprintf("Backups on %q are damaged: %s.", t.Name, x.Error), Hint: x.Hint})
+			add(Problem{
+				Kind:    "damage",
+				Target:  t.Name,
+				General: "a check found damage",
+				Text:    fmt.Sprintf("Backups on %q are damaged: %s.", t.Name, x.Error),
+				Hint:    x.Hint,
+			})
 		} else if i := slices.IndexFunc(t.Tasks, func(x TaskStatus) bool { return x.Error != "" }); i >= 0 && !behind {
 			// Without its tasks, a target fills up, damage goes unnoticed, and object locks end.
 			x := t.Tasks[i]
-			add(Problem{Kind: "task", Target: t.Name, Minor: true, After: quietTold, General: "a regular task fails",
-				Text: fmt.Sprintf("The task %q fails at %q: %s.", x.Name, t.Name, x.Error), Hint: cmp.Or(x.Hint, "Look for the cause: coffer check")})
+			add(Problem{
+				Kind:    "task",
+				Target:  t.Name,
+				Minor:   true,
+				After:   quietTold,
+				General: "a regular task fails",
+				Text:    fmt.Sprintf("The task %q fails at %q: %s.", x.Name, t.Name, x.Error),
+				Hint:    cmp.Or(x.Hint, "Look for the cause: coffer check"),
+			})
 		}
 	}
 
@@ -84,8 +96,13 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 	}
 
 	if err := d.state.failed(); err != nil {
-		add(Problem{Kind: "state", Minor: true, Text: "The service cannot write its state: " + err.Error(), General: "the service cannot write its state",
-			Hint: "Make room on the disk of " + d.Machine().Settings.StateDir})
+		add(Problem{
+			Kind:    "state",
+			Minor:   true,
+			Text:    "The service cannot write its state: " + err.Error(),
+			General: "the service cannot write its state",
+			Hint:    "Make room on the disk of " + d.Machine().Settings.StateDir,
+		})
 	}
 	for _, p := range d.config.Problems() {
 		add(p)
@@ -157,7 +174,8 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 			p.After = failingTold
 			return p, true
 		}
-		if b.State == "running" || b.Failures > 0 || slices.Contains([]string{"paused", "schedule", "missing"}, b.Reason) {
+		excused := slices.Contains([]string{"paused", "schedule", "missing"}, b.Reason)
+		if b.State == "running" || b.Failures > 0 || excused {
 			continue
 		}
 		p.After = quietTold
@@ -201,9 +219,16 @@ func (t *TargetStatus) damage() *TaskStatus {
 // folderProblems reports what is wrong with a folder, and not with its targets.
 func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) {
 	if f.Missing {
-		return []Problem{{Kind: "missing", Folder: f.Name, Cause: "missing", After: failingTold,
-			General: "a folder is missing", Text: f.Name + " is missing on this machine.",
-			Hint: fmt.Sprintf("Get it back: coffer restore %s. If you no longer need it: coffer remove %[1]s", human.ShellWord(f.Path))}}
+		return []Problem{{
+			Kind:    "missing",
+			Folder:  f.Name,
+			Cause:   "missing",
+			After:   failingTold,
+			General: "a folder is missing",
+			Text:    f.Name + " is missing on this machine.",
+			Hint: fmt.Sprintf("Get it back: coffer restore %s. If you no longer need it: coffer remove %[1]s",
+				human.ShellWord(f.Path)),
+		}}
 	}
 	for _, t := range st.Targets {
 		i := slices.IndexFunc(t.Backups, func(b BackupStatus) bool {
@@ -226,7 +251,14 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 		if !f.Saved.IsZero() {
 			text = fmt.Sprintf("%s has not been backed up since %s: %s.", f.Name, human.When(f.Saved, now), b.Error)
 		}
-		p := Problem{Kind: "failing", Folder: f.Name, Text: text, General: "a folder is not backed up", Hint: b.Hint, Cause: b.cause}
+		p := Problem{
+			Kind:    "failing",
+			Folder:  f.Name,
+			Text:    text,
+			General: "a folder is not backed up",
+			Hint:    b.Hint,
+			Cause:   b.cause,
+		}
 		if dumpFailed {
 			p.Hint = cmp.Or(b.Hint, "Try it again: coffer backup "+human.ShellWord(f.Name))
 		} else {
@@ -237,14 +269,25 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 	}
 
 	if f.fault != "" {
-		all = append(all, Problem{Kind: "command", Folder: f.Name, General: "the command after a backup failed",
-			Text: fmt.Sprintf("The command after the backup of %s failed: %s.", f.Name, f.fault), Hint: "Run it: " + f.settings.After})
+		all = append(all, Problem{
+			Kind:    "command",
+			Folder:  f.Name,
+			General: "the command after a backup failed",
+			Text:    fmt.Sprintf("The command after the backup of %s failed: %s.", f.Name, f.fault),
+			Hint:    "Run it: " + f.settings.After,
+		})
 	}
 	if f.Unreadable > 0 {
 		// A locked file is saved when its program ends, so the user need not act.
 		onlyLocked := f.inUse == f.Unreadable
-		all = append(all, Problem{Kind: "unreadable", Folder: f.Name, Minor: onlyLocked, General: "files cannot be read",
-			Text: fmt.Sprintf("%s in %s cannot be read.", human.Count(f.Unreadable, "file"), f.Name), Hint: "List them: coffer backup " + human.ShellWord(f.Name)})
+		all = append(all, Problem{
+			Kind:    "unreadable",
+			Folder:  f.Name,
+			Minor:   onlyLocked,
+			General: "files cannot be read",
+			Text:    fmt.Sprintf("%s in %s cannot be read.", human.Count(f.Unreadable, "file"), f.Name),
+			Hint:    "List them: coffer backup " + human.ShellWord(f.Name),
+		})
 	}
 	if f.busy.Path != "" && now.Sub(f.busy.Version) > busyTold {
 		all = append(all, busyProblem(f, now))
@@ -254,11 +297,17 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 
 // busyProblem reports a database that has had no sound backup for a long time.
 func busyProblem(f *FolderStatus, now time.Time) Problem {
-	p := Problem{Kind: "busy", Folder: f.Name, General: "a database is written to all the time", After: failingTold,
-		Text: config.FolderName(f.busy.Path) + " is written to all the time. Its copy in the backup may be damaged.",
-		Hint: `Stop its app for a moment each night. Set "before" and "after" for this folder: coffer config edit`}
+	p := Problem{
+		Kind:    "busy",
+		Folder:  f.Name,
+		General: "a database is written to all the time",
+		After:   failingTold,
+		Text:    config.FolderName(f.busy.Path) + " is written to all the time. Its copy in the backup may be damaged.",
+		Hint:    `Stop its app for a moment each night. Set "before" and "after" for this folder: coffer config edit`,
+	}
 	if !f.busy.Version.IsZero() {
-		p.Text = fmt.Sprintf("%s is written to all the time. Its last sound backup is of %s.", config.FolderName(f.busy.Path), human.When(f.busy.Version, now))
+		p.Text = fmt.Sprintf("%s is written to all the time. Its last sound backup is of %s.",
+			config.FolderName(f.busy.Path), human.When(f.busy.Version, now))
 	}
 	if dir := path.Dir(f.busy.Path); len(dir) > len(f.Path) && runtime.GOOS == "linux" {
 		const hint = "Stop its app for a moment each night: coffer add %s --before 'systemctl stop APP' " +
@@ -283,8 +332,13 @@ func unwatched(folders []FolderStatus) []Problem {
 	if more := len(folders) - 1; more > 0 {
 		names += " and " + human.Count(more, "other folder")
 	}
-	return []Problem{{Kind: "watch", Minor: true, General: "a folder is not watched completely",
-		Text: fmt.Sprintf("Changes in %s are found once an hour: %s.", names, w.Error), Hint: w.Hint}}
+	return []Problem{{
+		Kind:    "watch",
+		Minor:   true,
+		General: "a folder is not watched completely",
+		Text:    fmt.Sprintf("Changes in %s are found once an hour: %s.", names, w.Error),
+		Hint:    w.Hint,
+	}}
 }
 
 // watchProblems tells the user of problems that begin, last and end, and pings the monitors. It looks each minute, and
@@ -321,8 +375,16 @@ func (d *Daemon) tellProblems(st *Status) {
 			continue
 		}
 		for _, p := range about {
-			d.log.Warn(string(change), zap.String("problem", p.ID), zap.String("text", p.Text), zap.String("hint", p.Hint))
-			d.events.publish(Event{Kind: ProblemNews, Folder: p.Folder, Target: p.Target, Result: string(change), Error: p.Text, Hint: p.Hint})
+			d.log.Warn(string(change), zap.String("problem", p.ID), zap.String("text", p.Text),
+				zap.String("hint", p.Hint))
+			d.events.publish(Event{
+				Kind:   ProblemNews,
+				Folder: p.Folder,
+				Target: p.Target,
+				Result: string(change),
+				Error:  p.Text,
+				Hint:   p.Hint,
+			})
 		}
 		d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: change, Problems: about})
 	}

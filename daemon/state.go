@@ -20,9 +20,12 @@ import (
 
 // backupRecord is the part of the state file about one folder at one target.
 type backupRecord struct {
-	Saved      time.Time   `json:"saved,omitzero"` // when the last successful backup began
-	Snapshot   string      `json:"snapshot,omitempty"`
-	Listed     bool        `json:"listed,omitempty"` // Snapshot was in the listing after the backup; false if the listing cannot be stored
+	Saved    time.Time `json:"saved,omitzero"` // when the last successful backup began
+	Snapshot string    `json:"snapshot,omitempty"`
+
+	// Listed means that Snapshot was in the listing after the backup. It is false if the listing cannot be stored.
+	Listed bool `json:"listed,omitempty"`
+
 	Files      int64       `json:"files,omitempty"`
 	Bytes      int64       `json:"bytes,omitempty"`
 	Unreadable int         `json:"unreadable,omitempty"` // files
@@ -49,9 +52,11 @@ type targetRecord struct {
 	Location string                  `json:"location,omitempty"` // disk and address
 	Folders  map[string]backupRecord `json:"folders,omitempty"`
 	Tasks    map[string]taskRecord   `json:"tasks,omitempty"`
-	Seen     time.Time               `json:"seen,omitzero"`  // when its disk was last plugged in; if never, when the service first looked for it
-	Free     int64                   `json:"free,omitempty"` // bytes on the disk at that time
-	Size     int64                   `json:"size,omitempty"`
+
+	// Seen is when its disk was last plugged in; if never, when the service first looked for it.
+	Seen time.Time `json:"seen,omitzero"`
+	Free int64     `json:"free,omitempty"` // bytes on the disk at that time
+	Size int64     `json:"size,omitempty"`
 }
 
 // state is what the service remembers after a restart: the results of backups and tasks, the problems, and a pause.

@@ -84,7 +84,8 @@ type TargetStatus struct {
 	Silent bool `json:"silent,omitempty"`
 
 	// SafeToRemove means that the disk can be unplugged: no part of coffer uses it, everything that coffer wrote is
-	// on the disk, and no backup or task is planned there within a minute. A task that waits for its turn does not count.
+	// on the disk, and no backup or task is planned there within a minute. A task that waits for its turn does not
+	// count.
 	SafeToRemove bool  `json:"safe_to_remove"`
 	Free         int64 `json:"free,omitempty"` // bytes on the disk
 	Size         int64 `json:"size,omitempty"`
@@ -219,7 +220,13 @@ func (f *folder) status(jobs []*job) FolderStatus {
 }
 
 func (t *target) status() TargetStatus {
-	s := TargetStatus{Name: t.config.Name, Kind: t.config.Kind, Address: t.config.Address, Backups: []BackupStatus{}, Tasks: t.taskStatus()}
+	s := TargetStatus{
+		Name:    t.config.Name,
+		Kind:    t.config.Kind,
+		Address: t.config.Address,
+		Backups: []BackupStatus{},
+		Tasks:   t.taskStatus(),
+	}
 	t.daemon.state.read(func(c *contents) {
 		r := c.target(t.config.Name)
 		t.updateDiskRecord(r)

@@ -31,7 +31,9 @@ const (
 	mountAfter = 5 * time.Second  // the desktop has this time to mount a new disk before the service does it
 	mountLimit = 30 * time.Second // for mounting a disk, which may need a repair first
 	lookLimit  = time.Second      // for finding a folder, which may be on a network share that hangs
-	lookPause  = 2 * time.Second  // between two looks; the folder is closed meanwhile, so that its disk can be unmounted
+
+	// lookPause is the time between two looks. The folder is closed meanwhile, so that its disk can be unmounted.
+	lookPause = 2 * time.Second
 )
 
 // target runs the backups and the tasks of one target.
@@ -93,7 +95,8 @@ func (t *target) isHere() bool {
 
 // primary returns the target whose second entry t is, or otherwise t.
 func (t *target) primary() *target {
-	return cmp.Or(find(t.daemon.current.Load().targets, func(x *target) bool { return x.config.Name == t.config.Of }), t)
+	first := find(t.daemon.current.Load().targets, func(x *target) bool { return x.config.Name == t.config.Of })
+	return cmp.Or(first, t)
 }
 
 // jobs returns the jobs that back up to the target.
@@ -303,7 +306,11 @@ func (t *target) setPresent(here bool) {
 		t.returned()
 	default:
 		t.daemon.log.Info("folder not found", zap.String("target", t.config.Name))
-		t.daemon.events.publish(Event{Kind: Unplugged, Target: t.config.Name, Result: fmt.Sprintf("The folder of %q is missing", t.config.Name)})
+		t.daemon.events.publish(Event{
+			Kind:   Unplugged,
+			Target: t.config.Name,
+			Result: fmt.Sprintf("The folder of %q is missing", t.config.Name),
+		})
 	}
 }
 
@@ -356,7 +363,8 @@ func (t *target) mount() {
 	ctx, cancel := context.WithTimeout(t.daemon.ctx, mountLimit)
 	defer cancel()
 	if err := t.daemon.config.mount(ctx, t.config.Disk); err != nil {
-		t.daemon.log.Warn("the disk is plugged in, but the service cannot mount it", zap.String("target", t.config.Name), zap.Error(err))
+		t.daemon.log.Warn("the disk is plugged in, but the service cannot mount it",
+			zap.String("target", t.config.Name), zap.Error(err))
 		t.mu.Lock()
 		t.refused = t.connected
 		t.mu.Unlock()
@@ -478,9 +486,9 @@ func (t *target) backsUp(within time.Duration) bool {
 	})
 }
 
-// acquireSlot waits until a backup may run. While all slots are taken, it stops the backup that has run longest. That backup
-// writes a checkpoint, and continues in the slot for long backups. So small folders never wait until large ones are
-// complete.
+// acquireSlot waits until a backup may run. While all slots are taken, it stops the backup that has run longest. That
+// backup writes a checkpoint, and continues in the slot for long backups. So small folders never wait until large ones
+// are complete.
 func (t *target) acquireSlot(ctx context.Context, long bool) (leave func(), ok bool) {
 	room := t.slots
 	if long {

@@ -266,8 +266,16 @@ func (t *target) taskStatus() []TaskStatus {
 	all := []TaskStatus{}
 	for _, task := range t.tasks() {
 		r := t.record(task)
-		s := TaskStatus{Name: task.Name, Running: running == task.Name, LastRun: r.LastRun, LastOK: r.LastOK, Result: r.Result,
-			Error: r.Error, Hint: r.Hint, found: r.Found}
+		s := TaskStatus{
+			Name:    task.Name,
+			Running: running == task.Name,
+			LastRun: r.LastRun,
+			LastOK:  r.LastOK,
+			Result:  r.Result,
+			Error:   r.Error,
+			Hint:    r.Hint,
+			found:   r.Found,
+		}
 		if !s.Running {
 			s.Next = time.Now().Round(0).Add(max(max(r.Due, settled)-t.daemon.clock(), 0))
 		}

@@ -168,10 +168,18 @@ func restingHeadline(st *Status, now time.Time) Headline {
 func failingHeadline(st *Status) (h Headline, failing bool) {
 	for _, t := range st.Targets {
 		if t.missing() {
-			return Headline{State: "waiting", Text: fmt.Sprintf("The folder of %q is missing", t.Name), Hint: t.hint()}, true
+			return Headline{
+				State: "waiting",
+				Text:  fmt.Sprintf("The folder of %q is missing", t.Name),
+				Hint:  t.hint(),
+			}, true
 		}
 		if t.Silent {
-			return Headline{State: "waiting", Text: fmt.Sprintf("%q does not answer", t.Name), Hint: open.SilentHint}, true
+			return Headline{
+				State: "waiting",
+				Text:  fmt.Sprintf("%q does not answer", t.Name),
+				Hint:  open.SilentHint,
+			}, true
 		}
 		for _, b := range t.Backups {
 			if t.Here && b.Failures > 0 {

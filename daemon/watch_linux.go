@@ -315,7 +315,8 @@ func (w *watcher) handle(e fsnotify.Event) {
 	w.mu.Unlock()
 	if only != "" {
 		if name := filepath.Base(path); name == only || isLogOf(name, only) {
-			w.folder.changed(w.folder.config.Path, written) // the backup does not know the file by its name behind a symlink
+			// The backup does not know the file by its name behind a symlink.
+			w.folder.changed(w.folder.config.Path, written)
 		}
 		return
 	}

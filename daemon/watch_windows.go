@@ -193,7 +193,8 @@ func (t *treeWatch) ask() error {
 		windows.FILE_NOTIFY_CHANGE_SIZE | windows.FILE_NOTIFY_CHANGE_LAST_WRITE
 	buffer := (*byte)(unsafe.Pointer(&t.buffer))
 	recursive := t.only == ""
-	return windows.ReadDirectoryChanges(t.dir, buffer, uint32(unsafe.Sizeof(t.buffer)), recursive, what, nil, &t.request, 0)
+	return windows.ReadDirectoryChanges(t.dir, buffer, uint32(unsafe.Sizeof(t.buffer)), recursive, what, nil,
+		&t.request, 0)
 }
 
 // cancel ends the current request and all later ones with ERROR_OPERATION_ABORTED.

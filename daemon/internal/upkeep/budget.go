@@ -27,7 +27,9 @@ const (
 )
 
 // checkPart checks all repositories of a target and its S3 objects, and reads the same part of each.
-func (k keeper) checkPart(ctx context.Context, t *machine.Target, repos []*machine.Repository, part Part) (Result, error) {
+func (k keeper) checkPart(
+	ctx context.Context, t *machine.Target, repos []*machine.Repository, part Part,
+) (Result, error) {
 	var stored int64
 	unmeasured := make(map[*backup.Repo]error)
 	for _, r := range repos {

@@ -85,7 +85,8 @@ func (k keeper) rehearse(ctx context.Context, repo *backup.Repo) (string, error)
 	}
 
 	if bad > 0 {
-		return "", damage(fmt.Errorf("%d of %d rehearsed files were wrong", bad, files), "Look at everything: coffer check")
+		return "", damage(fmt.Errorf("%d of %d rehearsed files were wrong", bad, files),
+			"Look at everything: coffer check")
 	}
 	return fmt.Sprintf("Restore rehearsed: %d of %s were right", files, human.Count(files, "file")) + dumps, nil
 }
@@ -118,7 +119,8 @@ func rehearseDump(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, 
 	case dump.err != nil || ctx.Err() != nil:
 		return "", fmt.Errorf("reading %s: %w", s.Source, cmp.Or(ctx.Err(), dump.err))
 	case errors.Is(err, apps.ErrRefused):
-		return "", damage(fmt.Errorf("%s: %w", s.Source, err), "Look at it: coffer restore "+human.ShellWord(s.Source)+" --to - | less")
+		return "", damage(fmt.Errorf("%s: %w", s.Source, err),
+			"Look at it: coffer restore "+human.ShellWord(s.Source)+" --to - | less")
 	case err != nil:
 		return fmt.Sprintf("%s was not loaded: %s", s.Source, strings.ReplaceAll(err.Error(), "\n", " ")), nil
 	}
@@ -140,7 +142,9 @@ func (f *firstError) Read(b []byte) (int, error) {
 }
 
 // rehearseFolder restores random files of s. It returns their number, and how many are wrong.
-func (k keeper) rehearseFolder(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (files, bad int, err error) {
+func (k keeper) rehearseFolder(
+	ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot,
+) (files, bad int, err error) {
 	samples, err := pick(ctx, repo, s)
 	if err != nil || len(samples) == 0 {
 		return 0, 0, err
@@ -213,7 +217,8 @@ func compare(restored, original string, e snapshot.Entry) error {
 		return err
 	}
 	if info.Size() != e.Size || !info.ModTime().Equal(e.ModTime) || uint32(info.Mode().Perm()) != e.Mode&0o777 {
-		return fmt.Errorf("restored with %d bytes of %v, mode %v; want %d of %v, %#o", info.Size(), info.ModTime(), info.Mode(), e.Size, e.ModTime, e.Mode)
+		return fmt.Errorf("restored with %d bytes of %v, mode %v; want %d of %v, %#o", info.Size(), info.ModTime(),
+			info.Mode(), e.Size, e.ModTime, e.Mode)
 	}
 
 	if info, err := os.Lstat(original); err != nil || !info.Mode().IsRegular() || osfs.InCloud(original) {

@@ -162,7 +162,8 @@ func (k keeper) sound(r maintenance.CheckReport) error {
 		if i == 100 {
 			break // "coffer check" lists all
 		}
-		k.log.Error("damage", zap.String("object", p.Object), zap.String("error", p.Err), zap.Int("touches", len(p.Touches)))
+		k.log.Error("damage", zap.String("object", p.Object), zap.String("error", p.Err),
+			zap.Int("touches", len(p.Touches)))
 	}
 
 	switch {

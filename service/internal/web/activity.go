@@ -79,18 +79,22 @@ func describe(e daemon.Event, now time.Time) activityLine {
 		l.Folder = backupPath{Path: e.Folder, At: e.Time.Add(-e.Took).Truncate(time.Millisecond)}
 		l.Targets = []string{e.Target}
 		l.Report = *cmp.Or(e.Report, new(report.Report))
-		l.Text = fmt.Sprintf("%s: %s, %s", e.Folder, human.Count(l.Report.New+l.Report.Changed, "file"), human.Size(l.Report.Uploaded))
+		l.Text = fmt.Sprintf("%s: %s, %s", e.Folder, human.Count(l.Report.New+l.Report.Changed, "file"),
+			human.Size(l.Report.Uploaded))
 		if len(l.Report.Failed) > 0 {
 			l.Tone = "warn"
 		}
+
 	case daemon.Failed:
 		l.Text = fmt.Sprintf("%s did not reach %q", e.Folder, e.Target)
 		l.Detail = human.Sentence(e.Error)
 		l.Tone = "bad"
+
 	case daemon.PluggedIn:
 		l.Text = cmp.Or(e.Result, fmt.Sprintf("%q was plugged in", e.Target))
 	case daemon.Unplugged:
 		l.Text = cmp.Or(e.Result, fmt.Sprintf("%q was unplugged", e.Target))
+
 	case daemon.Paused:
 		l.Text = "Paused"
 		if !e.Until.IsZero() {
@@ -98,15 +102,18 @@ func describe(e daemon.Event, now time.Time) activityLine {
 		}
 	case daemon.Resumed:
 		l.Text = "Resumed"
+
 	case daemon.TaskDone:
 		l.Text = e.Target + ": " + e.Result
 	case daemon.TaskFailed:
 		l.Text = fmt.Sprintf("Upkeep of %q failed", e.Target)
 		l.Detail = human.Sentence(e.Error)
 		l.Tone = "bad"
+
 	case daemon.Alerted:
 		l.Tone = "warn"
 		l.Detail = e.Hint
+
 	case daemon.ProblemNews:
 		l.Text = e.Error
 		l.Tone = "bad"
@@ -126,14 +133,22 @@ func (w *Web) changes(r *http.Request) (page, error) {
 	}
 	c, err := h.ChangedAt(r.Context(), p.Path, p.At)
 	if errors.Is(err, history.ErrNotBackedUp) {
-		err = &pageError{http.StatusNotFound, "This backup has been deleted since.", "Settings say how long backups are kept."}
+		err = &pageError{
+			status: http.StatusNotFound,
+			Text:   "This backup has been deleted since.",
+			Hint:   "Settings say how long backups are kept.",
+		}
 	}
 
 	kind := func(name string, paths []string, in time.Time) any {
 		n := min(len(paths), shownPaths)
 		return map[string]any{"Name": name, "Paths": paths[:n], "More": len(paths) - n, "In": p.Then(in)}
 	}
-	kinds := []any{kind("Changed", c.Changed, c.Time), kind("Added", c.Added, c.Time), kind("Deleted", c.Deleted, c.Since)}
+	kinds := []any{
+		kind("Changed", c.Changed, c.Time),
+		kind("Added", c.Added, c.Time),
+		kind("Deleted", c.Deleted, c.Since),
+	}
 	body := map[string]any{"Folder": p.Then(c.Time), "Backup": c, "Files": int(c.Files), "Kinds": kinds}
 	return page{Name: "changes", Title: "What changed", Body: body}, err
 }

@@ -149,7 +149,8 @@ func (w *Web) restore(r *http.Request) (page, error) {
 	}
 
 	own := w.config.Machine().Settings.Host
-	b.Machines = append([]string{own}, slices.DeleteFunc(slices.Clone(h.Hosts), func(s string) bool { return s == own })...)
+	others := slices.DeleteFunc(slices.Clone(h.Hosts), func(s string) bool { return s == own })
+	b.Machines = append([]string{own}, others...)
 	switch {
 	case b.Word != "":
 		b.Found, err = h.Search(r.Context(), b.Word, p.At)
@@ -199,7 +200,12 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 	known := make(map[string]bool)
 	for _, e := range all {
 		known[e.Name] = true
-		b.Items.add(item{backupPath: b.To(path.Join(b.Path, e.Name)), Entry: e.Entry, Saved: v.Time, Offline: v.In.Away})
+		b.Items.add(item{
+			backupPath: b.To(path.Join(b.Path, e.Name)),
+			Entry:      e.Entry,
+			Saved:      v.Time,
+			Offline:    v.In.Away,
+		})
 	}
 
 	var older []*snapshot.Snapshot
@@ -260,7 +266,9 @@ func children(ctx context.Context, h *history.History, s *snapshot.Snapshot, dir
 
 // listDeleted lists the entries of a folder in older backups whose names are not known, the last deleted first. It
 // skips backups that it cannot read.
-func (b *restoreView) listDeleted(ctx context.Context, v history.Version, older []*snapshot.Snapshot, known map[string]bool) {
+func (b *restoreView) listDeleted(
+	ctx context.Context, v history.Version, older []*snapshot.Snapshot, known map[string]bool,
+) {
 	ctx, cancel := context.WithTimeout(ctx, deletedTime)
 	defer cancel()
 	listed := v.Entry

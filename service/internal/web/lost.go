@@ -38,7 +38,11 @@ func (w *Web) putBackLost(r *http.Request) (page, error) {
 	}
 	got, err := h.RestoreLost(ctx, history.RestoreOptions{Path: f.Path})
 	if errors.Is(err, history.ErrNoLoss) {
-		return page{}, &pageError{http.StatusConflict, "No files of this folder are known to be lost.", "If a disk with its backups is not plugged in, plug it in."}
+		return page{}, &pageError{
+			status: http.StatusConflict,
+			Text:   "No files of this folder are known to be lost.",
+			Hint:   "If a disk with its backups is not plugged in, plug it in.",
+		}
 	}
 	if err != nil {
 		return page{}, err

@@ -25,7 +25,12 @@ type overviewBody struct {
 // overview shows the first view.
 func (w *Web) overview(*http.Request) (page, error) {
 	st := w.config.Service.Status()
-	b := overviewBody{Status: st, Others: st.Rest(), Tomorrow: untilMorning(calendar.Now()), CanEject: runtime.GOOS == "linux"}
+	b := overviewBody{
+		Status:   st,
+		Others:   st.Rest(),
+		Tomorrow: untilMorning(calendar.Now()),
+		CanEject: runtime.GOOS == "linux",
+	}
 
 	// A risk is not a problem of the service, because the user would be reminded of it.
 	for _, f := range checkup.DiskRisks(w.config.Machine()) {
@@ -93,7 +98,11 @@ func (w *Web) resume(*http.Request) error {
 
 func (w *Web) eject(r *http.Request) error {
 	if err := w.config.Service.Eject(r.Context(), r.FormValue("target")); err != nil {
-		return &pageError{http.StatusConflict, "The disk is still in use.", "Close the programs that use it, or eject it on your desktop."}
+		return &pageError{
+			status: http.StatusConflict,
+			Text:   "The disk is still in use.",
+			Hint:   "Close the programs that use it, or eject it on your desktop.",
+		}
 	}
 	return nil
 }

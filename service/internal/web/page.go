@@ -209,15 +209,28 @@ func explain(err error) *pageError {
 	case errors.As(err, &known):
 		return known
 	case errors.Is(err, disk.ErrAway):
-		return &pageError{http.StatusServiceUnavailable, "This version is on a disk that is not plugged in.", "Plug it in; the page continues by itself."}
+		return &pageError{
+			status: http.StatusServiceUnavailable,
+			Text:   "This version is on a disk that is not plugged in.",
+			Hint:   "Plug it in; the page continues by itself.",
+		}
 	case errhint.Of(err) != "":
 		return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), errhint.Of(err)}
 	case errors.Is(err, report.ErrNeverSaved):
-		return &pageError{http.StatusNotFound, "This file or folder was never saved, because no backup could read it.", "Make it readable. The next backup then saves it."}
-	case errors.Is(err, report.ErrNotExist), errors.Is(err, snapshot.ErrNoPath), errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
+		return &pageError{
+			status: http.StatusNotFound,
+			Text:   "This file or folder was never saved, because no backup could read it.",
+			Hint:   "Make it readable. The next backup then saves it.",
+		}
+	case errors.Is(err, report.ErrNotExist), errors.Is(err, snapshot.ErrNoPath),
+		errors.Is(err, history.ErrNotBackedUp), errors.Is(err, daemon.ErrUnknown):
 		return &pageError{http.StatusNotFound, "There is no such file, folder or backup.", ""}
 	case errors.Is(err, report.ErrCorrupt):
-		return &pageError{http.StatusUnprocessableEntity, "This part of the backup is damaged.", "Try an earlier version, or run: coffer check --repair"}
+		return &pageError{
+			status: http.StatusUnprocessableEntity,
+			Text:   "This part of the backup is damaged.",
+			Hint:   "Try an earlier version, or run: coffer check --repair",
+		}
 	case errors.Is(err, context.DeadlineExceeded):
 		return &pageError{http.StatusGatewayTimeout, "The target did not answer in time.", "Try again in a minute."}
 	}
@@ -234,7 +247,8 @@ func (w *Web) fail(rw http.ResponseWriter, r *http.Request, err error) {
 	w.log.Info("web: request failed", zap.Int("status", p.status), zap.Error(withoutName(err)))
 
 	// Only a view can continue by itself. The script must not repeat a restore or a download.
-	waits := p.status == http.StatusServiceUnavailable && r.Method == http.MethodGet && r.URL.Path != "/restore/download"
+	isView := r.Method == http.MethodGet && r.URL.Path != "/restore/download"
+	waits := p.status == http.StatusServiceUnavailable && isView
 	w.render(rw, r, p.status, page{Name: "problem", Title: "Problem", Live: waits, Body: p})
 }
 

@@ -132,7 +132,11 @@ func (w *Web) undo(*http.Request) error {
 	_, stay, err := history.Undo(w.config.Machine())
 	switch {
 	case errors.Is(err, history.ErrNoRestore):
-		return &pageError{http.StatusConflict, human.Sentence(err.Error()), "Only the last restore can be undone, once."}
+		return &pageError{
+			status: http.StatusConflict,
+			Text:   human.Sentence(err.Error()),
+			Hint:   "Only the last restore can be undone, once.",
+		}
 	case err != nil:
 		return err
 	case len(stay) > 0:
@@ -228,7 +232,10 @@ func planZip(ctx context.Context, all []version) (zipPlan, error) {
 			if err != nil {
 				return zipPlan{}, fmt.Errorf("naming a folder in the archive: %w", err)
 			}
-			archive.parts = append(archive.parts, zipPart{Part: p, name: path.Join(".", v.Name(), filepath.ToSlash(rel))})
+			archive.parts = append(archive.parts, zipPart{
+				Part: p,
+				name: path.Join(".", v.Name(), filepath.ToSlash(rel)),
+			})
 		}
 	}
 	return archive, nil

@@ -112,13 +112,25 @@ func resultOf(err error) result {
 	case err == nil:
 		return result{Title: "Done", Icon: "ok"}
 	case errors.Is(err, context.Canceled):
-		return result{Title: "Stopped", Text: "You can begin again, or close this tab.", Icon: "paused", Tone: "idle", Again: true}
+		return result{
+			Title: "Stopped",
+			Text:  "You can begin again, or close this tab.",
+			Icon:  "paused",
+			Tone:  "idle",
+			Again: true,
+		}
 	case errors.Is(err, ask.ErrLeave):
 		return result{Title: "Opening your backups", Icon: "busy", Tone: "turning", Skip: true}
 	case errors.Is(err, ask.ErrGaps):
 		return result{Title: "Not finished", Icon: "problem", Tone: "warn", Again: true}
 	}
-	return result{Title: "This did not work", Icon: "problem", Tone: "bad", Failures: []*message{messageOf(err)}, Again: true}
+	return result{
+		Title:    "This did not work",
+		Icon:     "problem",
+		Tone:     "bad",
+		Failures: []*message{messageOf(err)},
+		Again:    true,
+	}
 }
 
 // Title returns the heading of the screen.

@@ -70,8 +70,13 @@ func (w *Web) settings(*http.Request) (page, error) {
 
 	keep := strings.Split(strings.Replace(u.Keep.String(), " then ", " ", 1), ", ")
 	return page{Name: "settings", Title: "Settings", Body: map[string]any{
-		"File": config.FolderName(m.File), "Settings": u, "Status": w.config.Service.Status(), "Metered": !*u.Power.Metered,
-		"Rules": rules, "Longest": keep[len(keep)-1], "Methods": m.Ring.Profile().Ways(),
+		"File":     config.FolderName(m.File),
+		"Settings": u,
+		"Status":   w.config.Service.Status(),
+		"Metered":  !*u.Power.Metered,
+		"Rules":    rules,
+		"Longest":  keep[len(keep)-1],
+		"Methods":  m.Ring.Profile().Ways(),
 		"KeyFlows": keyFlows(m),
 	}}, nil
 }
@@ -156,7 +161,11 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 		})
 	}
 	sizes.Wait()
-	return page{Name: "folders", Title: "Add a folder", Body: map[string]any{"Crumbs": dir.Way(""), "Folders": all}}, err
+	return page{
+		Name:  "folders",
+		Title: "Add a folder",
+		Body:  map[string]any{"Crumbs": dir.Way(""), "Folders": all},
+	}, err
 }
 
 // addFolders backs up further folders, with what their apps store. If there are apps, it says what it did for them.

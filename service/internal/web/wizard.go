@@ -18,7 +18,9 @@ import (
 )
 
 const (
-	settleTime   = 700 * time.Millisecond // how long a click waits for the next question, before the page shows the work
+	// settleTime is how long a click waits for the next question, before the page shows the work.
+	settleTime = 700 * time.Millisecond
+
 	progressTime = 250 * time.Millisecond // shortest time between two updates of a screen
 	choicesTime  = 2 * time.Second        // longest time between them, so that a new disk appears
 )
