@@ -507,8 +507,10 @@ func TestOneDelete(t *testing.T) {
 		}
 		src, err := os.ReadFile(path)
 		for i, line := range strings.Split(string(src), "\n") {
-			if strings.Contains(line, "ucket.Delete(") || strings.Contains(line, "Bucket().Delete(") || strings.Contains(line, "DeleteAll(") {
-				if found++; path != "maintenance/prune.go" {
+			deletes := strings.Contains(line, "ackend.Delete(") || strings.Contains(line, "Backend().Delete(")
+			if deletes || strings.Contains(line, "DeleteAll(") {
+				found++
+				if path != "maintenance/prune.go" {
 					t.Errorf("%s:%d deletes objects", path, i+1)
 				}
 			}
