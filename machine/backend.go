@@ -53,7 +53,10 @@ func TryAccessKeys(ctx context.Context, t config.Target, access, secret string) 
 	if err != nil {
 		return err
 	}
-	c.AccessKey, c.SecretKey, c.Create = access, s3.NewSecret(secret), true
+	c.AccessKey = access
+	c.SecretKey = s3.NewSecret(secret)
+	c.Create = true
+
 	b, err := open.Now(ctx, c)
 	if err != nil {
 		return err

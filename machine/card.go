@@ -39,17 +39,24 @@ func cardSum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Co
 
 // saveCard stores the card on a disk, unless the settings forbid it.
 func saveCard(ctx context.Context, t *Target, card client.Card, trust time.Duration) error {
-	if s := t.State(); t.URL != "" || t.Machine.Settings.Vault.CardApart || s.Card == cardSum(card) && time.Since(time.Unix(s.CardSeen, 0)).Abs() < trust {
+	state := t.State()
+	forbidden := t.URL != "" || t.Machine.Settings.Vault.CardApart
+	seenRecently := state.Card == cardSum(card) && time.Since(time.Unix(state.CardSeen, 0)).Abs() < trust
+	if forbidden || seenRecently {
 		return nil
 	}
+
 	repo, err := t.NewestFolder(ctx)
-	if err == nil {
-		err = keyring.SaveCard(ctx, repo, card)
-	}
 	if err != nil {
 		return err
 	}
-	return t.Update(func(s *State) { s.Card, s.CardSeen = cardSum(card), time.Now().Unix() })
+	if err := keyring.SaveCard(ctx, repo, card); err != nil {
+		return err
+	}
+	return t.Update(func(s *State) {
+		s.Card = cardSum(card)
+		s.CardSeen = time.Now().Unix()
+	})
 }
 
 // OldCards returns a warning for each disk that has another card than this one.

@@ -43,10 +43,14 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err 
 		return id, err
 	}
 	defer b.Close()
-	if id, err = findTarget(ctx, b, keys); errors.Is(err, keyring.ErrNotSetUp) {
+
+	id, err = findTarget(ctx, b, keys)
+	if errors.Is(err, keyring.ErrNotSetUp) {
 		id = seal.NewID()
-		if err = keyring.SaveTarget(ctx, b, id, upstream.PutOptions{IfAbsent: true}); errors.Is(err, upstream.ErrExists) {
-			if there, damaged := keyring.LoadTarget(ctx, b); damaged == nil { // another machine was faster
+		err = keyring.SaveTarget(ctx, b, id, upstream.PutOptions{IfAbsent: true})
+		if errors.Is(err, upstream.ErrExists) {
+			// Another machine was faster.
+			if there, damaged := keyring.LoadTarget(ctx, b); damaged == nil {
 				id = there
 			}
 			err = nil
@@ -55,6 +59,7 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err 
 	if err != nil {
 		return id, err
 	}
+
 	for _, other := range t.Machine.targets {
 		if other.Name != t.Name && other.State().ID == id {
 			return id, fmt.Errorf("%w %q", ErrCopy, other.Name)
@@ -100,7 +105,9 @@ func (m *Machine) apart(c *config.Target) error {
 		other := t.Dir()
 		_, in := config.Within(other, dir)
 		_, around := config.Within(dir, other)
-		if c.URL != "" && c.URL == t.URL || dir != "" && other != "" && (in || around) {
+		sameURL := c.URL != "" && c.URL == t.URL
+		nested := dir != "" && other != "" && (in || around)
+		if sameURL || nested {
 			return errhint.With(fmt.Errorf("this place is already the target %q", t.Name), "Choose another one: coffer target add")
 		}
 	}

@@ -120,6 +120,7 @@ func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) 
 		if err != nil {
 			return 0, 0, err
 		}
+
 		switch k := &c.known; {
 		case k.moved() && (k.foreign() || c.stored == k.claim):
 			return 0, 0, fmt.Errorf("%s: %w", e.t.Name, ErrMoved)
@@ -149,6 +150,7 @@ func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) 
 		default:
 			return k.First, k.Number, nil
 		}
+
 		if err != nil && !errors.Is(err, upstream.ErrExists) { // ErrExists: another process was faster
 			return 0, 0, err
 		}

@@ -69,7 +69,9 @@ const OutdatedSheets = "outdated sheets"
 
 // HeirsFindings says which targets accept the sheets. It sends no request.
 func (m *Machine) HeirsFindings() []Finding {
-	f, p, disks := Findings{}, m.Ring.Profile(), 0
+	f := Findings{}
+	p := m.Ring.Profile()
+	disks := 0
 	for _, t := range m.Targets() {
 		usable := t.URL == "" && (!t.Answers() || !disk.Exists(t.Dir()) || disk.Unportable(t.Dir()) == "")
 		switch current := t.State().Sheets == Sheets(p); {
@@ -84,6 +86,7 @@ func (m *Machine) HeirsFindings() []Finding {
 			disks++
 		}
 	}
+
 	if disks < 2 && p.Heirs().Kit != nil {
 		f.Warn("heirs", "Add one, and keep it in another home: coffer target add FOLDER", "your family has no second disk, and a disk may fail after some years")
 	}
@@ -92,15 +95,19 @@ func (m *Machine) HeirsFindings() []Finding {
 
 // HeirsReminders says whether the owner must print new sheets, or ask the heirs about theirs.
 func (m *Machine) HeirsReminders(now time.Time) []Finding {
-	f, way, names := Findings{}, m.Ring.Profile().Heirs(), m.Settings.Heirs.Names()
+	f := Findings{}
+	way := m.Ring.Profile().Heirs()
+	names := m.Settings.Heirs.Names()
 	if way.Kind == "" && len(names) > 0 {
 		f.Warn("old sheets", "Print new ones: coffer heirs replace", "the sheets of %s open only older backups", human.And(names))
 	}
+
 	// All three are due on the anniversary of the sheets, so there is one reminder a year.
 	day := way.Since.AddDate(now.Year()-way.Since.Year(), 0, 0)
 	if day.After(now) {
 		day = day.AddDate(-1, 0, 0)
 	}
+
 	var due []string
 	for i, asked := range m.HeirsAsked() {
 		if way.Kit != nil && day.After(way.Since) && i < len(names) && asked.Before(day.AddDate(0, -3, 0)) {

@@ -77,6 +77,7 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 	if err != nil || repos[0].ID != newest { // another process has just switched to an even newer key
 		return err
 	}
+
 	using := slices.IndexFunc(repos, func(r *Repository) bool { return r.ID == before })
 	if using < 0 {
 		using = len(repos) - 1
@@ -94,6 +95,7 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 			using = i
 		}
 	}
+
 	room := true
 	if using > 0 {
 		size, _ := t.Machine.missing(own[using], own[0])
@@ -101,9 +103,11 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 			return err
 		}
 	}
+
 	err = t.Update(func(s *State) {
 		if s.Using == before { // otherwise, another process has decided meanwhile
-			s.Using, s.NoRoom = repos[using].ID, !room
+			s.Using = repos[using].ID
+			s.NoRoom = !room
 		}
 	})
 	for i := range using {
@@ -148,7 +152,8 @@ func (t *Target) HasRoom(ctx context.Context, size int64) (bool, error) {
 // HasNewestKey reports whether backups to the target use only the newest key of this machine.
 func (t *Target) HasNewestKey() bool {
 	using := t.State().Using
-	return using == t.newest() || using == none && len(t.Machine.Ring.State().Own) == 1
+	hasOnlyOneKey := using == none && len(t.Machine.Ring.State().Own) == 1
+	return using == t.newest() || hasOnlyOneKey
 }
 
 // NeedsNewBackups reports whether the target also needs [Target.BackupWithNewKey].

@@ -90,9 +90,12 @@ func New(file string, settings *config.User, ring *keyring.Ring, o Options) (*Ma
 	if err := durable.MkdirAll(settings.StateDir, 0o700); err != nil {
 		return nil, fmt.Errorf("making the state folder: %w", err)
 	}
+
 	m := &Machine{File: file, Settings: settings, Ring: ring, Log: o.Log}
 	m.losses = newLossCache(settings)
-	m.limits, m.metrics, m.service = limit.NewLimits(), o.Metrics, o.Service
+	m.limits = limit.NewLimits()
+	m.metrics = o.Metrics
+	m.service = o.Service
 	return m, m.addTargets()
 }
 
@@ -124,7 +127,8 @@ func (m *Machine) Targets() []*Target { return slices.Clone(m.targets) }
 // Target finds a target by its name, path or URL. It returns [ErrNoTarget] if there is none.
 func (m *Machine) Target(name string) (*Target, error) {
 	for _, t := range m.targets {
-		if name == t.Name || name != "" && (name == t.URL || name == t.Dir()) {
+		isAddress := name != "" && (name == t.URL || name == t.Dir())
+		if name == t.Name || isAddress {
 			return t, nil
 		}
 	}

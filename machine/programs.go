@@ -160,28 +160,38 @@ func copyPrograms(from, to string) (changed bool, err error) {
 	ours := hasPrograms(to)
 	remove := func(name string) {
 		file, away := filepath.Join(to, name), os.Remove
-		if !ours && !hasContent(file, []byte(folderNote)) || lookalike.MatchString(name) && !programName.MatchString(name) {
+		mayBeUsers := !ours && !hasContent(file, []byte(folderNote))
+		isLookalike := lookalike.MatchString(name) && !programName.MatchString(name)
+		if mayBeUsers || isLookalike {
 			away = func(file string) error { return os.Rename(file, file+time.Now().Format(".2006-01-02-150405.old")) }
 		}
 		if e := away(file); !errors.Is(e, fs.ErrNotExist) {
-			changed, err = true, errors.Join(err, e)
+			changed = true
+			err = errors.Join(err, e)
 		}
 	}
-	if info, e := os.Lstat(filepath.Join(to, programsFolder)); e == nil && !info.IsDir() { // a symlink could lead to any folder
-		if remove(programsFolder); err != nil {
+
+	// A symlink could lead to any folder.
+	if info, e := os.Lstat(filepath.Join(to, programsFolder)); e == nil && !info.IsDir() {
+		remove(programsFolder)
+		if err != nil {
 			return true, err
 		}
 	}
+
 	same := make(map[string]bool)
 	for _, name := range append(programsIn(to), programsNote) {
 		own, e := os.ReadFile(filepath.Join(from, name))
-		if same[name] = e == nil && hasContent(filepath.Join(to, name), own); !same[name] {
+		same[name] = e == nil && hasContent(filepath.Join(to, name), own)
+		if !same[name] {
 			remove(name)
 		}
 	}
+
 	for _, name := range append(programsIn(from), programsNote) {
 		if !same[name] {
-			changed, err = true, errors.Join(err, copyProgram(filepath.Join(from, name), filepath.Join(to, name)))
+			changed = true
+			err = errors.Join(err, copyProgram(filepath.Join(from, name), filepath.Join(to, name)))
 		}
 	}
 	return changed, err

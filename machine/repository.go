@@ -54,11 +54,15 @@ func (t *Target) open(keys *seal.Keys) (*backup.Repo, error) {
 	if repo := t.repos[keys.RepositoryID()]; repo != nil {
 		return repo, nil
 	}
+
 	c := t.config(keys)
-	if using := t.State().Using; using == keys.RepositoryID() || using == none && len(t.repos) == 0 {
+	using := t.State().Using
+	firstByDefault := using == none && len(t.repos) == 0
+	if using == keys.RepositoryID() || firstByDefault {
 		t.metrics.End()
 		c.Metrics = telemetry.Counters(&t.metrics)
 	}
+
 	repo, err := backup.Open(c)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
@@ -77,17 +81,22 @@ func (t *Target) Repositories(ctx context.Context) ([]*Repository, error) {
 
 // repositories is like [Target.Repositories], but sends no request.
 func (t *Target) repositories(open func(*seal.Keys) (*backup.Repo, error)) (all []*Repository, err error) {
-	ring, s, name := t.Machine.Ring.State(), t.State(), NewKeyName(t.Name)
+	ring := t.Machine.Ring.State()
+	s := t.State()
+	name := NewKeyName(t.Name)
 	for age, key := range ring.All() {
 		keys := key.Repository(s.ID)
 		r := &Repository{Name: name, ReadOnly: age >= len(ring.Own), ID: keys.RepositoryID(), Age: age}
-		if r.InUse = s.Using == r.ID || s.Using == none && age == 0; r.InUse {
+		newestByDefault := s.Using == none && age == 0
+		r.InUse = s.Using == r.ID || newestByDefault
+		if r.InUse {
 			r.Name = t.Name
 		}
 		if r.Repo, err = open(keys); err != nil {
 			return nil, err
 		}
-		all, name = append(all, r), t.Name+", old key"
+		all = append(all, r)
+		name = t.Name + ", old key"
 	}
 	return all, nil
 }
@@ -123,9 +132,13 @@ func (r *Repository) Delete(ctx context.Context, all []*snapshot.Snapshot, chose
 func Copy(ctx context.Context, from []*Repository, to *backup.Repo, forgotten bool, progress func(report.Progress)) (all backup.ImportReport, err error) {
 	for _, repo := range slices.Backward(from) {
 		r, e := backup.Import(ctx, repo.Catalog, to.Catalog, forgotten, progress)
-		r.Snapshots, r.Failed, r.Partial = append(all.Snapshots, r.Snapshots...), append(all.Failed, r.Failed...), append(all.Partial, r.Partial...)
-		r.Present, r.Uploaded = r.Present+all.Present, r.Uploaded+all.Uploaded
-		all, err = r, errors.Join(err, e)
+		r.Snapshots = append(all.Snapshots, r.Snapshots...)
+		r.Failed = append(all.Failed, r.Failed...)
+		r.Partial = append(all.Partial, r.Partial...)
+		r.Present += all.Present
+		r.Uploaded += all.Uploaded
+		all = r
+		err = errors.Join(err, e)
 	}
 	return all, err
 }

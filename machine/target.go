@@ -135,11 +135,14 @@ func (t *Target) Update(change func(*State)) error {
 		return err
 	}
 	defer unlock()
+
 	before := t.State()
 	s := before
-	if change(&s); s == before {
+	change(&s)
+	if s == before {
 		return nil
 	}
+
 	raw, err := json.Marshal(s)
 	if err != nil {
 		return err
@@ -264,11 +267,16 @@ func (t *Target) explainMissing(ctx context.Context, err error) error {
 
 	// err may be another error if the folder was deleted while it was open.
 	_, gone := open.Guarded(ctx, t.guard, func() (fs.FileInfo, error) { return os.Lstat(t.Path) })
-	if errors.Is(gone, fs.ErrNotExist) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(gone, fs.ErrNotExist) || isMissingFolder(err) {
 		gone = errors.Join(upstream.ErrUnavailable, fs.ErrNotExist)
 		return errhint.With(errhint.Reword(gone, t.Path+" is not there"), human.MissingFolder(t.Name, t.Path))
 	}
 	return err
+}
+
+// isMissingFolder reports whether err says that a target is unavailable because its folder does not exist.
+func isMissingFolder(err error) bool {
+	return errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist)
 }
 
 // Kind returns "disk", "folder", "bucket" or "server".
@@ -352,7 +360,7 @@ func (t *Target) Explain(err error) error {
 		return t.Away()
 	case errors.Is(err, snapshot.ErrUnconfirmed):
 		return errhint.With(err, "Repair the target: coffer check --repair")
-	case t.Kind() == "folder" && (errors.Is(err, ErrOtherTarget) || errors.Is(err, upstream.ErrUnavailable) && errors.Is(err, fs.ErrNotExist)):
+	case t.Kind() == "folder" && (errors.Is(err, ErrOtherTarget) || isMissingFolder(err)):
 		return errhint.Reword(disk.ErrAway, err.Error()) // another disk may be mounted at this path
 	}
 	return err

@@ -64,8 +64,11 @@ func run(ctx context.Context, username string, args []string, in io.Reader, out 
 	if err != nil {
 		return err
 	}
+
 	stderr := tail{most: 1000}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, &stderr
+	cmd.Stdin = in
+	cmd.Stdout = out
+	cmd.Stderr = &stderr
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("%w%s", err, stderr.text())
 	}
@@ -78,6 +81,7 @@ func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, er
 	if me, err := user.Current(); err == nil && me.Username == username {
 		username = ""
 	}
+
 	var env []string // nil: that of this process
 	if os.Getenv("INVOCATION_ID") != "" {
 		run := []string{"systemd-run", "--quiet", "--pipe", "--wait", "--collect"}
@@ -97,6 +101,7 @@ func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, er
 		args = append([]string{"setsid", "-w", "runuser", "-u", username, "--"}, args...)
 		env = []string{"PATH=" + os.Getenv("PATH")} // this process may have access keys in its environment
 	}
+
 	path, err := exec.LookPath(args[0])
 	if err != nil {
 		return nil, err

@@ -127,7 +127,11 @@ func (s Server) Load() string {
 // Find returns the running servers whose folders want accepts. Each server works in its folder, so Find looks at the
 // processes, and reads no directory trees.
 func Find(ctx context.Context, want func(dir string) bool) (all []Server) {
-	containers := sync.OnceValue(func() []Container { all, _ := Containers(ctx); return all }) // most machines have no Docker
+	containers := sync.OnceValue(func() []Container {
+		all, _ := Containers(ctx) // most machines have no Docker
+		return all
+	})
+
 	names, _ := filepath.Glob("/proc/[0-9]*/comm")
 	for _, file := range names {
 		name, _ := os.ReadFile(file)
@@ -139,21 +143,30 @@ func Find(ctx context.Context, want func(dir string) bool) (all []Server) {
 		if err != nil || slices.ContainsFunc(all, func(s Server) bool { return same(s.Dir, process+"/cwd") }) {
 			continue
 		}
-		var ways []Server
-		for _, c := range containers() {
-			for _, m := range c.Mounts {
-				if rest, ok := strings.CutPrefix(dir+"/", m.Destination+"/"); ok && m.RW {
-					real, _ := filepath.EvalSymlinks(filepath.Join(m.Source, rest))
-					ways = append(ways, Server{Dir: real, Container: c.Name})
-				}
-			}
+
+		candidates := mountedAt(containers(), dir)
+		// A container must not choose as which user of this machine commands run.
+		if same(process+"/root", "/") {
+			candidates = append(candidates, Server{Dir: dir})
 		}
-		if same(process+"/root", "/") { // a container must not choose as which user of this machine commands run
-			ways = append(ways, Server{Dir: dir})
-		}
-		ways = slices.DeleteFunc(ways, func(s Server) bool { return !same(s.Dir, process+"/cwd") || !want(s.Dir) })
-		if s := reach(ctx, process, ways); s.Kind != nil {
+		candidates = slices.DeleteFunc(candidates, func(s Server) bool {
+			return !same(s.Dir, process+"/cwd") || !want(s.Dir)
+		})
+		if s := reach(ctx, process, candidates); s.Kind != nil {
 			all = append(all, s)
+		}
+	}
+	return all
+}
+
+// mountedAt returns a possible server for each writable mount that contains dir, which is a path inside a container.
+func mountedAt(containers []Container, dir string) (all []Server) {
+	for _, c := range containers {
+		for _, m := range c.Mounts {
+			if rest, ok := strings.CutPrefix(dir+"/", m.Destination+"/"); ok && m.RW {
+				real, _ := filepath.EvalSymlinks(filepath.Join(m.Source, rest))
+				all = append(all, Server{Dir: real, Container: c.Name})
+			}
 		}
 	}
 	return all

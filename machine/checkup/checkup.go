@@ -117,6 +117,7 @@ func (f *findings) secrets() {
 	for _, k := range u.S3.Keys {
 		files = append(files, k.SecretFile)
 	}
+
 	bad := 0
 	for _, file := range files {
 		if file == "" {
@@ -126,6 +127,7 @@ func (f *findings) secrets() {
 		if errors.Is(err, fs.ErrNotExist) && filepath.Dir(file) == filepath.Clean(u.StateDir) {
 			continue // not every machine has all of these files
 		}
+
 		mask, mode := fs.FileMode(0o077), "600"
 		switch {
 		case err != nil:
@@ -143,6 +145,7 @@ func (f *findings) secrets() {
 			continue
 		}
 	}
+
 	if bad == 0 {
 		f.OK("secrets", "only you can read the secret files")
 	}

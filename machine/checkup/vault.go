@@ -110,7 +110,15 @@ func (f *vaultFindings) blocked(r *client.Report, blocked *client.Blocked) {
 	}
 }
 
+// password reports on guesses, on the renewal of the password, and on whether it works now.
 func (f *vaultFindings) password(r *client.Report, patience time.Duration) {
+	f.passwordGuesses(r)
+	f.passwordRenewal(r)
+	f.passwordServers(r, patience)
+}
+
+// passwordGuesses reports tries that somebody has made with the card.
+func (f *vaultFindings) passwordGuesses(r *client.Report) {
 	p := r.Password
 	switch {
 	case p.Guesses == protocol.Budget:
@@ -130,7 +138,11 @@ func (f *vaultFindings) password(r *client.Report, patience time.Duration) {
 	case p.Guesses > 0:
 		f.Warn("vault", "Was it you? coffer password --try\nIf not: coffer password --new-card", "somebody has tried %d of 10 passwords with your card", p.Guesses)
 	}
-	waiting := slices.ContainsFunc(r.Friends, func(o client.Friend) bool { return !o.Silent.IsZero() && time.Since(o.Silent) < patience })
+}
+
+// passwordRenewal reports why coffer cannot renew the password.
+func (f *vaultFindings) passwordRenewal(r *client.Report) {
+	p := r.Password
 	blocked, isBlocked := errors.AsType[*client.Blocked](p.Renewal)
 	switch {
 	case r.Name == "":
@@ -147,6 +159,15 @@ func (f *vaultFindings) password(r *client.Report, patience time.Duration) {
 	case p.Renewal != nil:
 		f.Warn("vault", "", "renewing your password: %v", p.Renewal)
 	}
+}
+
+// passwordServers reports whether enough servers work for the password, and how many may fail.
+func (f *vaultFindings) passwordServers(r *client.Report, patience time.Duration) {
+	p := r.Password
+	waiting := slices.ContainsFunc(r.Friends, func(friend client.Friend) bool {
+		return !friend.Silent.IsZero() && time.Since(friend.Silent) < patience
+	})
+
 	switch spare := p.Working - p.Needed; {
 	case p.Guesses == protocol.Budget, spare < 0 && waiting:
 	case spare < 0 && patience > 0 && f.mayBeAway(r):

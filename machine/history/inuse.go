@@ -21,13 +21,17 @@ func inUse(keptIn, path string) (all []InUse) {
 	if err != nil {
 		return nil
 	}
+
 	open, _ := filepath.Glob("/proc/[0-9]*/fd/*")
 	for _, fd := range open {
 		file, _ := os.Readlink(fd)
 		file, deleted := strings.CutSuffix(file, " (deleted)")
-		if !strings.HasPrefix(file+"/", top+"/") || keptIn == "" && !deleted {
+		below := strings.HasPrefix(file+"/", top+"/")
+		wanted := keptIn != "" || deleted
+		if !below || !wanted {
 			continue
 		}
+
 		name, err := os.ReadFile(filepath.Join(fd, "../../comm"))
 		u := InUse{strings.TrimSpace(string(name)), filepath.Base(file)}
 		if err == nil && !slices.ContainsFunc(all, func(o InUse) bool { return o.Program == u.Program }) {

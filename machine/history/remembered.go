@@ -16,9 +16,11 @@ import (
 // remember fills the gaps in found: it reads the backups at targets that did not answer from the cache of this machine.
 func remember(ctx context.Context, targets []*machine.Target, f From, found []*History, errs []error) {
 	for i, t := range targets {
-		if found[i] != nil || !errors.Is(errs[i], upstream.ErrUnavailable) && !errors.Is(errs[i], context.DeadlineExceeded) {
+		silent := errors.Is(errs[i], upstream.ErrUnavailable) || errors.Is(errs[i], context.DeadlineExceeded)
+		if found[i] != nil || !silent {
 			continue
 		}
+
 		h, err := remembered(ctx, t, f.Host)
 		if err == nil && f.Until != "" {
 			err = h.until(f.Until)

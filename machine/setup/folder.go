@@ -69,20 +69,26 @@ func Measure(ctx context.Context, f config.Folder) (int64, error) {
 // WithApps returns the settings that u lacks to back up a folder and everything that its apps store. A dump replaces a
 // folder that only contains a database server. notes say what the further settings do, and what cannot be saved.
 func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []config.Folder, notes machine.Findings) {
-	whole := func(f config.Folder) string { path, _ := config.Expand("/", f.Path); return path }
+	whole := func(f config.Folder) string {
+		path, _ := config.Expand("/", f.Path)
+		return path
+	}
 	all = []config.Folder{folder}
 	volumes, servers, err := apps.In(ctx, u, whole(folder))
 	if files, _ := filepath.Glob(filepath.Join(whole(folder), "*compose.y*ml")); err != nil && len(files) > 0 {
 		notes.Warn("apps", "", "This Docker project may store files elsewhere, but Docker does not answer: %v", err)
 	}
+
 	for _, s := range servers {
 		dump, err := s.Dump(), s.Err
-		if dump.Schedule = folder.Schedule; len(folder.Schedule)+len(u.Schedule) == 0 {
+		dump.Schedule = folder.Schedule
+		if len(folder.Schedule)+len(u.Schedule) == 0 {
 			dump.Schedule = []string{"03:00"}
 		}
 		if _, missing := os.Lstat(dump.Path); missing == nil {
 			err = fmt.Errorf("a file has its name, %s", dump.Path)
 		}
+
 		var size int64
 		var took time.Duration
 		if err == nil {
@@ -93,19 +99,25 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 			notes.Warn("apps", "", "%s, and coffer cannot save a dump: %v", what, err)
 			continue
 		}
+
 		notes.OK("apps", "%s, so coffer saves a dump", what)
 		notes[len(notes)-1].Fix = fmt.Sprintf("Tried it: %s in %s. To save one now: coffer backup %s",
 			human.Size(size), took.Round(time.Second), human.ShellWord(dump.Path))
-		isServer := func(p string) bool { rel, _ := config.Within(p, s.Dir); return rel == "." }
+		isServer := func(p string) bool {
+			rel, _ := config.Within(p, s.Dir)
+			return rel == "."
+		}
 		all = append(slices.DeleteFunc(all, func(f config.Folder) bool { return isServer(whole(f)) }), dump)
 		volumes = slices.DeleteFunc(volumes, func(v apps.Volume) bool { return isServer(v.Path) })
 	}
+
 	for _, v := range volumes {
 		f := config.Folder{Path: config.FolderName(v.Path), Schedule: folder.Schedule}
 		size, _ := Measure(ctx, f) // the backup reports errors
 		notes.OK("apps", "The Docker project %s also stores files in %s (%s). They are backed up, too", v.Project, f.Path, human.Size(size))
 		all = append(all, f)
 	}
+
 	return slices.DeleteFunc(all, func(f config.Folder) bool {
 		return slices.ContainsFunc(u.Folders, func(known config.Folder) bool { return known.Path == whole(f) })
 	}), notes

@@ -67,14 +67,17 @@ func folderTarget(path string) (config.Target, error) {
 	if err != nil {
 		return config.Target{}, err
 	}
+
 	name := filepath.Base(path)
 	if name == targetFolder {
 		name = filepath.Base(filepath.Dir(path))
 	}
 	d, away := disk.At(path)
-	if !machine.HasBackups(path) && (len(entries) > 0 || away == nil && path == d.Path) {
+	isTopOfDisk := away == nil && path == d.Path
+	if !machine.HasBackups(path) && (len(entries) > 0 || isTopOfDisk) {
 		path = filepath.Join(path, targetFolder)
 	}
+
 	t := config.Target{Name: targetName(name), Path: path}
 	if away == nil && d.External { // the disk may be mounted elsewhere next time
 		t.Disk = d.UUID
@@ -138,8 +141,12 @@ func alike(a, b []rune, n int) bool {
 	if len(a) == 0 || len(b) == 0 || n == 0 {
 		return len(a)+len(b) <= n
 	}
-	return alike(a[1:], b, n-1) || alike(a, b[1:], n-1) || alike(a[1:], b[1:], n-1) ||
-		len(a) > 1 && len(b) > 1 && a[0] == b[1] && a[1] == b[0] && alike(a[2:], b[2:], n-1)
+
+	if alike(a[1:], b, n-1) || alike(a, b[1:], n-1) || alike(a[1:], b[1:], n-1) {
+		return true
+	}
+	swapped := len(a) > 1 && len(b) > 1 && a[0] == b[1] && a[1] == b[0]
+	return swapped && alike(a[2:], b[2:], n-1)
 }
 
 // Disks lists the external disks that coffer can write to. A disk without a path is plugged
