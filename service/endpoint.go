@@ -154,6 +154,7 @@ func (g *endpointRunner) use(m *machine.Machine) error {
 		g.end()
 		return nil
 	}
+
 	keys, err := accessKeys(c)
 	if err != nil {
 		return err
@@ -166,6 +167,7 @@ func (g *endpointRunner) use(m *machine.Machine) error {
 	if err != nil {
 		return err
 	}
+
 	next := &endpoint{settings: c.S3, target: target}
 	next.settings.Keys = nil
 	next.cert.Store(cert)
@@ -176,6 +178,7 @@ func (g *endpointRunner) use(m *machine.Machine) error {
 		e.SetAccess(keys)
 		return nil
 	}
+
 	if err := g.start(next, c, target, keys); err != nil {
 		return err
 	}

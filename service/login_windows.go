@@ -97,6 +97,7 @@ func install() error {
 	if err != nil {
 		return err
 	}
+
 	to, dir := installed(), filepath.Dir(installed())
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
@@ -107,12 +108,14 @@ func install() error {
 	if err := os.Chtimes(to+".new", info.ModTime(), info.ModTime()); err != nil {
 		return err
 	}
+
 	programs := os.DirFS(filepath.Join(filepath.Dir(path), "restore")) // for backup disks
 	if _, err := fs.Stat(programs, "restore.sh"); err == nil {
 		if err := errors.Join(os.RemoveAll(filepath.Join(dir, "restore")), os.CopyFS(filepath.Join(dir, "restore"), programs)); err != nil {
 			return err
 		}
 	}
+
 	// Windows can rename a running program, but not replace it.
 	if err := os.Rename(to, to+".old-"+rand.Text()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -120,6 +123,7 @@ func install() error {
 	if err := os.Rename(to+".new", to); err != nil {
 		return err
 	}
+
 	old, _ := fs.Glob(os.DirFS(dir), "coffer.exe.old-*") // the pattern is valid
 	for _, name := range old {
 		_ = os.Remove(filepath.Join(dir, name)) // if it still runs, the next update removes it
@@ -135,7 +139,8 @@ func addToPath(dir string) error {
 	}
 	defer key.Close()
 	path, _, err := key.GetStringValue("Path")
-	if err != nil && !errors.Is(err, fs.ErrNotExist) || slices.Contains(filepath.SplitList(path), dir) {
+	unreadable := err != nil && !errors.Is(err, fs.ErrNotExist)
+	if unreadable || slices.Contains(filepath.SplitList(path), dir) {
 		return err
 	}
 	return key.SetExpandStringValue("Path", strings.TrimPrefix(strings.TrimSuffix(path, ";")+";"+dir, ";"))

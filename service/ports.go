@@ -33,7 +33,8 @@ const portRetry = 2 * time.Second
 func (p *ports) open(ctx context.Context, what string, listen func(context.Context) ([]net.Listener, error)) []net.Listener {
 	for {
 		all, err := listen(ctx)
-		if p.note(what, err); err == nil {
+		p.note(what, err)
+		if err == nil {
 			return all
 		}
 		select {
