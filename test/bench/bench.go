@@ -26,7 +26,9 @@ func Main(tmp string, run func(t *testing.T)) {
 	testuser.Patience = time.Hour
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt) // Ctrl-C ends the other programs; then the test fails, and cleans up
 	testing.Main(regexp.MatchString, []testing.InternalTest{{Name: "Benchmark", F: func(t *testing.T) {
-		if t.Run("run", run); missed != nil { // not earlier, because a failed test prints the logs of all programs
+		t.Run("run", run)
+		// The test must not fail earlier, because a failed test prints the logs of all programs.
+		if missed != nil {
 			t.Errorf("beyond the limit: %s", missed)
 		}
 	}}}, nil, nil)
@@ -37,7 +39,8 @@ var missed []string
 // Want prints a result for scripts, and fails the benchmark if it is beyond its limit. sign is "<=" or ">=".
 func Want(what string, value float64, sign string, limit float64) {
 	fmt.Printf("ratio %s %.3f want %s %g\n", what, value, sign, limit)
-	if !(sign == "<=" && value <= limit || sign == ">=" && value >= limit) {
+	met := (sign == "<=" && value <= limit) || (sign == ">=" && value >= limit)
+	if !met {
 		missed = append(missed, what)
 	}
 }

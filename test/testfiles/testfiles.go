@@ -39,9 +39,12 @@ func Describe(t testing.TB, dir string, skip ...string) map[string]string {
 	var visit func(d *osfs.Dir, name, path string)
 	visit = func(d *osfs.Dir, name, path string) {
 		var e tree.Entry
-		if Must(t, d.Stat(name, &e)); e.Type == 0 || name != "" && slices.Contains(skip, path) {
+		Must(t, d.Stat(name, &e))
+		skipped := name != "" && slices.Contains(skip, path)
+		if e.Type == 0 || skipped {
 			return
 		}
+
 		Must(t, d.Details(name, &e))
 		text := fmt.Sprintf("type %d mode %o owner %d:%d mtime %v dev %d:%d xattrs %q to %q", e.Type, e.Mode, e.UID, e.GID, e.Mtime, e.Major, e.Minor, e.Xattrs, e.Target)
 		switch {
@@ -59,6 +62,7 @@ func Describe(t testing.TB, dir string, skip ...string) map[string]string {
 		case e.Type == tree.File:
 			text += content(t, d, name, e.Size)
 		}
+
 		if other, ok := first[e.Inode]; ok {
 			text += " same as " + other
 		} else if e.Flags&tree.Linked != 0 {
@@ -68,6 +72,7 @@ func Describe(t testing.TB, dir string, skip ...string) map[string]string {
 			all[path] = text
 		}
 	}
+
 	d, err := osfs.Open(dir)
 	Must(t, err)
 	defer d.Close()

@@ -39,6 +39,7 @@ func Start(tb testing.TB) *Server {
 	s := &Server{Address: l.Addr().String(), Dir: tb.TempDir(), tb: tb}
 	_ = l.Close() // it has only found a free port
 	host, port, _ := net.SplitHostPort(s.Address)
+
 	for _, key := range []string{"host", "client"} {
 		if out, err := exec.Command("ssh-keygen", "-t", "ed25519", "-N", "", "-f", s.File(key)).CombinedOutput(); err != nil {
 			tb.Fatalf("ssh-keygen: %v\n%s", err, out)
@@ -48,6 +49,7 @@ func Start(tb testing.TB) *Server {
 	if err != nil {
 		tb.Fatal(err)
 	}
+
 	s.write("known_hosts", fmt.Sprintf("[%s]:%s %s", host, port, public))
 	s.write("sshd_config", fmt.Sprintf(`
 ListenAddress %s
@@ -63,6 +65,7 @@ Subsystem sftp internal-sftp
 	s.Path = s.Dir + ":" + os.Getenv("PATH")
 	s.write("ssh_config", fmt.Sprintf("IdentityFile %s\nUserKnownHostsFile %s\nIdentityAgent none\nIdentitiesOnly yes\n",
 		s.File("client"), s.File("known_hosts")))
+
 	if os.Getuid() == 0 { // sshd wants this folder, which packages create at boot
 		if err := os.MkdirAll("/run/sshd", 0o755); err != nil {
 			tb.Fatal(err)

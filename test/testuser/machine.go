@@ -106,7 +106,9 @@ func (m *Machine) Pipe(input, name string, args ...string) (stdout, stderr strin
 	m.T.Helper()
 	var out, errOut strings.Builder
 	cmd := m.Command(name, args...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &out, &errOut
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stdout = &out
+	cmd.Stderr = &errOut
 	if err := cmd.Run(); cmd.ProcessState == nil {
 		m.T.Fatal(err)
 	}

@@ -22,7 +22,9 @@ func main() {
 	switch args := os.Args[2:]; os.Args[1] {
 	case "open":
 		cmd := exec.Command(args[0], args[1:]...)
-		cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+		cmd.Stdin = os.Stdin
+		cmd.Stdout = os.Stdout
+		cmd.Stderr = os.Stderr
 		fmt.Println("Ended:", cmd.Run())
 	case "browse":
 		page, err := os.ReadFile(args[0])
