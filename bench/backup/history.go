@@ -14,10 +14,13 @@ import (
 // and copies them. All of coffer's backups are different.
 func history(t *testing.T) {
 	const resticBackups = 16
-	m, restic, backups := testuser.New(t, "RESTIC_REPOSITORY=restic", "RESTIC_PASSWORD=bench"), testuser.Program(t, "restic"), int(1000**scale)
+	m := testuser.New(t, "RESTIC_REPOSITORY=restic", "RESTIC_PASSWORD=bench")
+	restic := testuser.Program(t, "restic")
+	backups := int(1000 * *scale)
 	for i := range int(200_000 * *scale) {
 		m.Write(fmt.Sprintf("src/%d/%d/file%d", i/250/32, i/250%32, i%250), fmt.Sprint(i))
 	}
+
 	m.SetUp(m.Path("target"))
 	m.Must(restic, "init")
 	for i := range backups {
@@ -31,12 +34,14 @@ func history(t *testing.T) {
 	for n := resticBackups; n < backups; n *= 2 {
 		m.Must(restic, "rewrite", "--new-host", fmt.Sprint("copy", n))
 	}
+
 	seconds := func(program, args string, without ...string) float64 {
 		for _, folder := range append(without, "out") {
 			must(t, os.RemoveAll(m.Path(folder)))
 		}
 		return bench.Run(m, program, strings.Fields(args)...).Wall
 	}
+
 	file := m.Path("src/0/0/file7")
 	for _, step := range []struct{ name, coffer, restic string }{
 		{"list", "history", "snapshots"},

@@ -110,6 +110,7 @@ func repetition(t *testing.T, workload string, rep int) {
 	if rep%2 == 1 {
 		slices.Reverse(tools)
 	}
+
 	step := func(name, command string) {
 		for _, o := range tools {
 			measure(o, server, workload+"/"+name, command)
@@ -121,6 +122,7 @@ func repetition(t *testing.T, workload string, rep int) {
 			}
 		}
 	}
+
 	step("first", "backup")
 	if workload == "big" {
 		source.Sh("half=$(($(stat -c %s big) / 2)); { head -c $half; printf !; cat; } <big >new; mv new big")
@@ -134,6 +136,7 @@ func repetition(t *testing.T, workload string, rep int) {
 		step("restore", "restore")
 		return
 	}
+
 	step("unchanged", "backup")
 	step("restore", "restore")
 	source.Sh("find -type f | sort | sed -n '2~2p' | xargs -d '\\n' rm")

@@ -26,6 +26,7 @@ func makeSource(t *testing.T, workload string) *testuser.Machine {
 		_, err = io.CopyN(f, random, size)
 		must(t, err)
 	}
+
 	switch workload {
 	case "large":
 		for i := range int(90 * *scale) {

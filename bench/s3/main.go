@@ -47,6 +47,7 @@ func run(t *testing.T) {
 		o.process.Until(o.name, func() bool { return o.request("PUT", "bench", nil, "") == nil })
 		o.idle = bench.Used(o.process).RSS
 	}
+
 	objects := 0
 	for _, w := range workloads(*scale) {
 		if !regexp.MustCompile(*only).MatchString(w.name) {
@@ -68,6 +69,7 @@ func run(t *testing.T) {
 			objects += w.count
 		}
 	}
+
 	bench.Want("coffer/peak-MiB-over-idle", bench.Used(coffer.process).Peak-coffer.idle, "<=", 64)
 	bench.Note("rclone/peak-MiB-over-idle", bench.Used(rclone.process).Peak-rclone.idle)
 

@@ -29,7 +29,9 @@ const parallel = 16 // concurrent requests
 
 // workloads returns the workloads of the benchmark. Each GET reads the objects of the previous PUT.
 func workloads(scale float64) []workload {
-	big, mid, small := int64(1<<30*scale), int(1000*scale), int(10_000*scale)
+	big := int64(1 << 30 * scale)
+	mid := int(1000 * scale)
+	small := int(10_000 * scale)
 	return []workload{
 		{name: "put-1GiB", method: "PUT", prefix: "big", count: 1, size: big, minSpeed: 2, cpuPerGiB: 2.6},
 		{name: "get-1GiB", method: "GET", prefix: "big", count: 1, size: big, minSpeed: 2, cpuPerGiB: 0.6},
@@ -81,15 +83,18 @@ func (o *target) request(method, path string, object *io.SectionReader, byteRang
 	if byteRange != "" {
 		req.Header.Set("Range", byteRange)
 	}
+
 	resp, err := client.Do(signer.SignV4(*req, o.Access, o.Secret, "", "us-east-1"))
 	if err != nil {
 		return err
 	}
 	defer resp.Body.Close()
+
 	buffer := copyBuffers.Get().(*[256 << 10]byte)
 	defer copyBuffers.Put(buffer)
 	n, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, resp.Body, buffer[:])
-	if resp.StatusCode >= 300 || method == "GET" && object != nil && n != object.Size() {
+	wrongSize := method == "GET" && object != nil && n != object.Size()
+	if resp.StatusCode >= 300 || wrongSize {
 		return fmt.Errorf("%s: %s %s: %s, %d bytes", o.name, method, path, resp.Status, n)
 	}
 	return err

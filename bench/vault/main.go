@@ -8,7 +8,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -222,6 +221,7 @@ func (v *vault) account(ctx context.Context, links []*http.Client, owner ed25519
 	if err != nil {
 		return nil, err
 	}
+
 	number := protocol.NextNumber(time.Now(), 0)
 	_, element := ppss.GenerateKey()
 	puts := &protocol.Puts{Owner: protocol.Public(owner), Parts: []protocol.Part{protocol.NewCardPart(owner, card, 1)}}
@@ -232,11 +232,15 @@ func (v *vault) account(ctx context.Context, links []*http.Client, owner ed25519
 	for i, s := range v.servers {
 		var k protocol.KeyAnswer
 		request := protocol.NewKeyRequest(owner, s.ID, number, element)
-		if err := cmp.Or(protocol.Call(ctx, links[i], s.Address, protocol.PathPut, puts, new(protocol.State)), protocol.Call(ctx, links[i], s.Address, protocol.PathKey, request, &k)); err != nil {
+		if err := protocol.Call(ctx, links[i], s.Address, protocol.PathPut, puts, new(protocol.State)); err != nil {
+			return nil, err
+		}
+		if err := protocol.Call(ctx, links[i], s.Address, protocol.PathKey, request, &k); err != nil {
 			return nil, err
 		}
 		record.Shares = append(record.Shares, protocol.RecordShare{Server: s.ID, Public: k.Public})
 	}
+
 	puts.Parts = []protocol.Part{protocol.NewPart(owner, protocol.KindRecord, number, protocol.Encode(record))}
 	var state protocol.State
 	for i, s := range v.servers {
@@ -244,6 +248,7 @@ func (v *vault) account(ctx context.Context, links []*http.Client, owner ed25519
 			return nil, err
 		}
 	}
+
 	var guesses []*protocol.Guess
 	for range guessesPerAccount {
 		_, element := ppss.GenerateKey()
