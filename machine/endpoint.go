@@ -51,18 +51,18 @@ type claim struct {
 // knownClaim is the newest claim that this machine has seen or made. It is in the state folder.
 type knownClaim struct {
 	claim
-	Self  string `json:"self"`  // the random ID of this machine, which its clones share
-	First uint64 `json:"first"` // all claims from this number on were made here; 0: the newest is from elsewhere
-	Place string `json:"place"` // see [Target.Endpoint]; "" until the process before has certainly stopped
-	Ended bool   `json:"ended"` // the process that made the claim has stopped
+	Self      string `json:"self"`  // the random ID of this machine, which its clones share
+	First     uint64 `json:"first"` // all claims from this number on were made here; 0: the newest is from elsewhere
+	LockScope string `json:"scope"` // see [Target.Endpoint]; "" until the process before has certainly stopped
+	Ended     bool   `json:"ended"` // the process that made the claim has stopped
 }
 
 // Endpoint is the claim of one process to the S3 objects at a target.
 type Endpoint struct {
-	t         *Target
-	id, place string
-	from      seal.ID                   // see [claim]
-	keys      atomic.Pointer[seal.Keys] // nil until they are known; then they never change
+	target        *Target
+	id, lockScope string
+	from          seal.ID                   // see [claim]
+	keys          atomic.Pointer[seal.Keys] // nil until they are known; then they never change
 
 	// busy protects the claim. It is no mutex, because a takeover holds it for a long time, and others must be able to
 	// give up meanwhile.
@@ -70,10 +70,10 @@ type Endpoint struct {
 	file string // of the known claim; "" until this process has made a claim
 }
 
-// Endpoint returns a claim with a new ID, without sending a request. Of all processes with the same place, only one
-// may be able to run at a time. So a process need not wait for an earlier one of its place.
-func (t *Target) Endpoint(place string) *Endpoint {
-	return &Endpoint{t: t, id: rand.Text(), place: cmp.Or(place, rand.Text()), busy: semaphore.NewWeighted(1)}
+// Endpoint returns a claim with a new ID, without sending a request. Of all processes with the same lockScope, only
+// one may be able to run at a time. So a process need not wait for an earlier one of its scope.
+func (t *Target) Endpoint(lockScope string) *Endpoint {
+	return &Endpoint{target: t, id: rand.Text(), lockScope: cmp.Or(lockScope, rand.Text()), busy: semaphore.NewWeighted(1)}
 }
 
 // Keys returns the keys of the objects, like [Target.EndpointKeys]. They stay the same after a move.
@@ -81,7 +81,7 @@ func (e *Endpoint) Keys() (*seal.Keys, error) {
 	if keys := e.keys.Load(); keys != nil {
 		return keys, nil
 	}
-	keys, err := e.t.EndpointKeys()
+	keys, err := e.target.EndpointKeys()
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +92,7 @@ func (e *Endpoint) Keys() (*seal.Keys, error) {
 // readClaims reads the claims to the objects of this endpoint.
 func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 	if e.keys.Load() == nil {
-		if _, err := e.t.ResolveEndpointKeys(ctx); err != nil {
+		if _, err := e.target.ResolveEndpointKeys(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -100,7 +100,7 @@ func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 	if err != nil {
 		return nil, err
 	}
-	return e.t.readClaimsOf(ctx, keys)
+	return e.target.readClaimsOf(ctx, keys)
 }
 
 // Epoch returns the number of the epoch in which only this process writes S3 objects. Since the epoch first, nobody else
@@ -123,7 +123,7 @@ func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) 
 
 		switch k := &c.known; {
 		case k.moved() && (k.foreign() || c.stored == k.claim):
-			return 0, 0, fmt.Errorf("%s: %w", e.t.Name, ErrMoved)
+			return 0, 0, fmt.Errorf("%s: %w", e.target.Name, ErrMoved)
 		case k.foreign() && (e.file != "" || k.Machine != k.Self):
 			return 0, 0, c.other()
 		case c.stored != k.claim && k.Number > 0:
@@ -135,17 +135,17 @@ func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) 
 				}
 			}
 			if k.Number == 0 || k.Ended {
-				k.Place = e.place
+				k.LockScope = e.lockScope
 			}
 			e.file = c.file
 			err = c.take(ctx, claim{ID: e.id, From: e.from})
-		case k.Place != e.place:
+		case k.LockScope != e.lockScope:
 			select {
 			case <-time.After(endpointPause):
 			case <-ctx.Done():
-				return 0, 0, fmt.Errorf("%s: %w until it has noticed this one", e.t.Name, ErrOtherEndpoint)
+				return 0, 0, fmt.Errorf("%s: %w until it has noticed this one", e.target.Name, ErrOtherEndpoint)
 			}
-			k.Place = e.place
+			k.LockScope = e.lockScope
 			err = c.keep()
 		default:
 			return k.First, k.Number, nil
@@ -155,7 +155,7 @@ func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) 
 			return 0, 0, err
 		}
 	}
-	return 0, 0, fmt.Errorf("%s does not keep the claim of the S3 endpoint: %w", e.t.Name, upstream.ErrUnavailable)
+	return 0, 0, fmt.Errorf("%s does not keep the claim of the S3 endpoint: %w", e.target.Name, upstream.ErrUnavailable)
 }
 
 // End records that this process writes no more objects. Then the next start need not wait, even after a reboot.
@@ -166,7 +166,7 @@ func (e *Endpoint) End() error {
 	defer e.busy.Release(1)
 
 	c := &claims{file: e.file}
-	if raw, _ := os.ReadFile(c.file); json.Unmarshal(raw, &c.known) != nil || c.known.ID != e.id || c.known.Place != e.place {
+	if raw, _ := os.ReadFile(c.file); json.Unmarshal(raw, &c.known) != nil || c.known.ID != e.id || c.known.LockScope != e.lockScope {
 		return nil // this process has not had the target
 	}
 	c.known.Ended = true
@@ -202,7 +202,7 @@ func (c claim) moved() bool { return c.Moved != ObjectLocation{} }
 
 // claims are the claim at a target and the claim that this machine knows.
 type claims struct {
-	t          *Target
+	target     *Target
 	keys       *seal.Keys
 	name, file string
 	stored     claim               // zero if the key does not prove it
@@ -222,7 +222,7 @@ func (t *Target) readClaims(ctx context.Context) (*claims, error) {
 // claimsOf returns the claims to the objects with these keys, without reading them.
 func (t *Target) claimsOf(keys *seal.Keys) *claims {
 	id := keys.RepositoryID()
-	return &claims{t: t, keys: keys, name: endpoints + id.String(), file: t.Machine.claimFile(id)}
+	return &claims{target: t, keys: keys, name: endpoints + id.String(), file: t.Machine.claimFile(id)}
 }
 
 // claimFile returns the file with the known claim to the objects of a repository.
@@ -251,7 +251,7 @@ func (t *Target) readClaimsOf(ctx context.Context, keys *seal.Keys) (*claims, er
 }
 
 func (c *claims) get(ctx context.Context) error {
-	body, info, err := c.t.backend.Get(ctx, c.name, 0, 4096)
+	body, info, err := c.target.backend.Get(ctx, c.name, 0, 4096)
 	if c.unchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist); c.unchanged.IfAbsent || errors.Is(err, upstream.ErrDamaged) {
 		return nil
 	}
@@ -281,7 +281,7 @@ func (c *claims) take(ctx context.Context, next claim) error {
 	next.Format = claimFormat
 	next.Number = max(next.Number, k.Number+1)
 	next.Machine = k.Self
-	next.Host = c.t.Machine.Settings.Host
+	next.Host = c.target.Machine.Settings.Host
 	k.claim = next
 	k.First, k.Ended = cmp.Or(k.First, k.Number), false
 	if err := c.keep(); err != nil {
@@ -295,7 +295,7 @@ func (c *claims) put(ctx context.Context) error {
 	plain, _ := json.Marshal(c.known.claim) // never fails for this type
 	sealed, o := c.keys.Seal(c.name, plain), c.unchanged
 	o.Reserve = true
-	_, err := c.t.backend.Put(ctx, c.name, bytes.NewReader(sealed), int64(len(sealed)), o)
+	_, err := c.target.backend.Put(ctx, c.name, bytes.NewReader(sealed), int64(len(sealed)), o)
 	return err
 }
 
@@ -305,5 +305,5 @@ func (c *claims) keep() error {
 }
 
 func (c *claims) other() error {
-	return fmt.Errorf("%s: %w: %q", c.t.Name, ErrOtherEndpoint, c.known.Host)
+	return fmt.Errorf("%s: %w: %q", c.target.Name, ErrOtherEndpoint, c.known.Host)
 }

@@ -136,7 +136,7 @@ func TestUnfinishedCopy(t *testing.T) {
 	target := newTestTarget(t)
 	c, err := target.readClaims(t.Context())
 	testfiles.Must(t, err)
-	c.known.Place = "here"
+	c.known.LockScope = "here"
 	testfiles.Must(t, c.take(t.Context(), claim{ID: "mover", From: seal.NewID()}))
 	testfiles.Must(t, target.UseEndpoint(t.Context(), false))
 

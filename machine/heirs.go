@@ -54,7 +54,7 @@ func (m *Machine) SetHeirs(ctx context.Context, heirs config.Heirs, way keyring.
 		return err
 	}
 	m.Settings.Heirs = heirs
-	err := m.AddWay(ctx, way)
+	err := m.AddMethod(ctx, way)
 	disks, _ := m.HeirsDisks()
 	for _, t := range disks {
 		if way.Kit != nil {

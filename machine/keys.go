@@ -260,9 +260,9 @@ func (t *Target) NewestFolder(ctx context.Context) (upstream.Backend, error) {
 	return keyring.Repository(t.backend, t.newest()), err
 }
 
-// AddWay adds a way to open the backups, such as a password, to the public description of each connected target.
-func (m *Machine) AddWay(ctx context.Context, way keyring.Method) error {
-	err := m.Ring.Add(way)
+// AddMethod adds a method to open the backups, such as a password, to the public description of each connected target.
+func (m *Machine) AddMethod(ctx context.Context, method keyring.Method) error {
+	err := m.Ring.Add(method)
 	for _, t := range m.targets {
 		if e := t.SyncKey(ctx); !errors.Is(e, upstream.ErrUnavailable) {
 			err = errors.Join(err, e)

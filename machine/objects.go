@@ -57,10 +57,10 @@ func (t *Target) NewestLocation(ctx context.Context) (ObjectLocation, error) {
 var errNoNewTarget = errors.New("the new target of the S3 objects is not in the settings, or does not answer")
 
 // TargetOf returns the target of a location, and its keys there.
-func (m *Machine) TargetOf(ctx context.Context, place ObjectLocation) (*Target, *seal.Keys, error) {
+func (m *Machine) TargetOf(ctx context.Context, location ObjectLocation) (*Target, *seal.Keys, error) {
 	var found *Target
 	for _, t := range m.targets {
-		if t.State().ID == place.Target {
+		if t.State().ID == location.Target {
 			found = t
 		}
 	}
@@ -70,7 +70,7 @@ func (m *Machine) TargetOf(ctx context.Context, place ObjectLocation) (*Target, 
 		if found != nil {
 			break
 		}
-		if id, err := t.id(ctx); err == nil && id == place.Target {
+		if id, err := t.id(ctx); err == nil && id == location.Target {
 			found = t
 		}
 	}
@@ -78,7 +78,7 @@ func (m *Machine) TargetOf(ctx context.Context, place ObjectLocation) (*Target, 
 		return nil, nil, errhint.With(errNoNewTarget, "Connect it, or add it: coffer target add PLACE")
 	}
 
-	keys := found.keysOf(place.Repository)
+	keys := found.keysOf(location.Repository)
 	if keys == nil {
 		err := errhint.Reword(seal.ErrKey, "the S3 objects have a newer key than this machine")
 		return nil, nil, errhint.With(err, "Enter it here, too: coffer recover")
@@ -104,7 +104,7 @@ func (t *Target) HasObjects(ctx context.Context, repository seal.ID) (bool, erro
 // KeyChanged reports whether a move has given the endpoint another key at its target. It then needs a new Endpoint.
 func (e *Endpoint) KeyChanged() bool {
 	keys := e.keys.Load()
-	used := e.t.State().Endpoint
+	used := e.target.State().Endpoint
 	return keys != nil && used != none && used != keys.RepositoryID()
 }
 
@@ -159,16 +159,16 @@ func (m *Machine) hasMoved(from, to seal.ID) bool {
 // move.
 func (c *claims) refuseCopy(ctx context.Context) error {
 	repository := c.keys.RepositoryID()
-	if c.known.From == none || c.t.Machine.hasMoved(c.known.From, repository) {
+	if c.known.From == none || c.target.Machine.hasMoved(c.known.From, repository) {
 		return nil
 	}
 
 	// The claim stays after the copies are deleted.
-	found, err := c.t.HasObjects(ctx, repository)
+	found, err := c.target.HasObjects(ctx, repository)
 	if err != nil || !found {
 		return err
 	}
-	return errhint.With(fmt.Errorf("%s: %w", c.t.Name, ErrUnfinishedCopy),
+	return errhint.With(fmt.Errorf("%s: %w", c.target.Name, ErrUnfinishedCopy),
 		"Set target below [s3] to the target where the move began: coffer config edit\n"+
 			"If that target is lost, use the copies: coffer s3 on --here")
 }
@@ -211,7 +211,7 @@ func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*
 		return nil, err
 	}
 
-	next := t.Endpoint(e.place)
+	next := t.Endpoint(e.lockScope)
 	next.from = e.keys.Load().RepositoryID()
 	next.keys.Store(keys)
 
@@ -220,7 +220,7 @@ func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*
 		return nil, c.other()
 	}
 	if known.Number == 0 || known.Ended || known.moved() {
-		known.Place = next.place
+		known.LockScope = next.lockScope
 	}
 
 	// The copies keep their generations, so all later epochs need higher numbers than those of the source.

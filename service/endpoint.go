@@ -60,23 +60,23 @@ type endpoint struct {
 }
 
 // problems returns what the user should know.
-func (g *endpointRunner) problems() (all []daemon.Problem) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (runner *endpointRunner) problems() (all []daemon.Problem) {
+	runner.mu.Lock()
+	defer runner.mu.Unlock()
 	add := func(kind, general string, detail any, do string) {
 		all = append(all, daemon.Problem{Kind: kind, Text: human.Sentence(fmt.Sprint(general, ": ", detail)), General: general, Hint: do})
 	}
-	if g.fault != nil {
-		add("endpoint", "the S3 endpoint does not work: its settings have a fault", g.fault, "coffer config edit")
-	} else if g.now != nil && g.other != nil {
-		add("endpoint", "the S3 endpoint does not work", g.other, `To use no endpoint here, run "coffer s3 off". To stop the other one, and continue with its objects here: coffer s3 on`)
-	} else if g.now != nil {
-		all = g.now.health.problems(g.now.target)
+	if runner.fault != nil {
+		add("endpoint", "the S3 endpoint does not work: its settings have a fault", runner.fault, "coffer config edit")
+	} else if runner.now != nil && runner.other != nil {
+		add("endpoint", "the S3 endpoint does not work", runner.other, `To use no endpoint here, run "coffer s3 off". To stop the other one, and continue with its objects here: coffer s3 on`)
+	} else if runner.now != nil {
+		all = runner.now.health.problems(runner.now.target)
 	}
-	if g.now == nil {
+	if runner.now == nil {
 		return all
 	}
-	damage := g.now.Damage()
+	damage := runner.now.Damage()
 	if lost := damage.Lost; len(lost) > 0 {
 		first := fmt.Sprintf("%q", lost[0])
 		if len(lost) > 1 {
@@ -84,30 +84,30 @@ func (g *endpointRunner) problems() (all []daemon.Problem) {
 		}
 		add("objects", "objects of the S3 endpoint are lost or damaged", first, "To list them: coffer check --quick")
 	} else if len(damage.Foreign) > 0 {
-		add("objects", "the S3 endpoint has files that it cannot read", fmt.Sprintf("at %q", g.now.target.Name),
+		add("objects", "the S3 endpoint has files that it cannot read", fmt.Sprintf("at %q", runner.now.target.Name),
 			"To list them: coffer check --quick")
 	}
-	return append(all, g.mover.problems(g.now)...)
+	return append(all, runner.mover.problems(runner.now)...)
 }
 
 // epoch implements [objects.Epoch] for a target.
-func (g *endpointRunner) epoch(e *endpoint) objects.Epoch {
+func (runner *endpointRunner) epoch(e *endpoint) objects.Epoch {
 	return func(ctx context.Context) (first, number uint64, err error) {
 		first, number, err = e.claim.Epoch(ctx)
-		g.mu.Lock()
-		defer g.mu.Unlock()
+		runner.mu.Lock()
+		defer runner.mu.Unlock()
 
 		// After a takeover, the mover may have leftovers to delete.
-		if g.other != nil && err == nil {
-			g.mover.wake()
+		if runner.other != nil && err == nil {
+			runner.mover.wake()
 		}
-		g.other = nil
+		runner.other = nil
 		if errors.Is(err, machine.ErrOtherEndpoint) {
-			g.other, err = err, fmt.Errorf("%w: %w", objects.ErrEpoch, err)
+			runner.other, err = err, fmt.Errorf("%w: %w", objects.ErrEpoch, err)
 		}
 		if errors.Is(err, machine.ErrMoved) {
 			if !e.moved.Swap(true) {
-				g.mover.wake()
+				runner.mover.wake()
 			}
 			return 0, 0, fmt.Errorf("%w: %w", objects.ErrEpoch, err)
 		}
@@ -116,9 +116,9 @@ func (g *endpointRunner) epoch(e *endpoint) objects.Epoch {
 	}
 }
 
-// place identifies the state folder until the machine restarts; "" if this is impossible. Only one service can use the
-// folder at a time. A copy of the folder and a clone of the machine have another place.
-func place(stateDir string) string {
+// lockScope identifies the state folder until the machine restarts; "" if this is impossible. Only one service can use
+// the folder at a time. A copy of the folder and a clone of the machine have another scope.
+func lockScope(stateDir string) string {
 	folder, statErr := osfs.Stat(stateDir)
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil || statErr != nil {
@@ -128,30 +128,30 @@ func place(stateDir string) string {
 }
 
 func newEndpointRunner(m *machine.Machine, p *ports, reg prometheus.Registerer, mover *mover) *endpointRunner {
-	g := &endpointRunner{ports: p, log: m.Log.Named("s3"), end: func() {}, mover: mover}
-	g.metrics.Registerer = telemetry.Prefix(reg, "s3")
-	g.reload(m)
-	return g
+	runner := &endpointRunner{ports: p, log: m.Log.Named("s3"), end: func() {}, mover: mover}
+	runner.metrics.Registerer = telemetry.Prefix(reg, "s3")
+	runner.reload(m)
+	return runner
 }
 
 // reload applies the settings. New access keys and certificates do not interrupt requests. After other
 // changes, the endpoint starts again. If the settings have a fault, it continues as before.
-func (g *endpointRunner) reload(m *machine.Machine) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.fault = g.use(m); g.fault != nil {
-		g.log.Error("the settings of the S3 endpoint have a fault; backups continue", zap.Error(g.fault))
+func (runner *endpointRunner) reload(m *machine.Machine) {
+	runner.mu.Lock()
+	defer runner.mu.Unlock()
+	if runner.fault = runner.use(m); runner.fault != nil {
+		runner.log.Error("the settings of the S3 endpoint have a fault; backups continue", zap.Error(runner.fault))
 	}
 }
 
-func (g *endpointRunner) use(m *machine.Machine) error {
+func (runner *endpointRunner) use(m *machine.Machine) error {
 	c := m.Settings
 	if err := c.S3.Check(); err != nil {
 		return err
 	}
 	if c.S3.Listen == "" {
-		g.now = nil
-		g.end()
+		runner.now = nil
+		runner.end()
 		return nil
 	}
 
@@ -171,7 +171,7 @@ func (g *endpointRunner) use(m *machine.Machine) error {
 	next := &endpoint{settings: c.S3, target: target}
 	next.settings.Keys = nil
 	next.cert.Store(cert)
-	e := g.now
+	e := runner.now
 	unchanged := e != nil && reflect.DeepEqual(e.settings, next.settings) && e.target.Target == target.Target
 	if unchanged && !e.claim.KeyChanged() {
 		e.cert.Store(cert)
@@ -179,20 +179,20 @@ func (g *endpointRunner) use(m *machine.Machine) error {
 		return nil
 	}
 
-	if err := g.start(next, c, target, keys); err != nil {
+	if err := runner.start(next, c, target, keys); err != nil {
 		return err
 	}
-	g.now = next
-	g.end()
+	runner.now = next
+	runner.end()
 	return nil
 }
 
-func (g *endpointRunner) start(e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey) (err error) {
-	e.claim = target.Endpoint(place(c.StateDir))
+func (runner *endpointRunner) start(e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey) (err error) {
+	e.claim = target.Endpoint(lockScope(c.StateDir))
 	e.Endpoint, err = proxy.New(proxy.Config{
-		Backend: target.ObjectBackend(), Keys: e.claim, Epoch: g.epoch(e), Access: keys, Report: e.health.noteRequest,
+		Backend: target.ObjectBackend(), Keys: e.claim, Epoch: runner.epoch(e), Access: keys, Report: e.health.noteRequest,
 		StateDir: endpointDir(c), Region: e.settings.Region, Domain: e.settings.Domain, Host: hostOf(e.settings),
-		Log: g.log, Metrics: &g.metrics,
+		Log: runner.log, Metrics: &runner.metrics,
 	})
 	return err
 }
@@ -243,17 +243,17 @@ func accessKeys(c *config.User) ([]proxy.AccessKey, error) {
 }
 
 // run serves the endpoint until ctx is done. After a change of the settings, it serves the new endpoint.
-func (g *endpointRunner) run(ctx context.Context) (err error) {
+func (runner *endpointRunner) run(ctx context.Context) (err error) {
 	for ctx.Err() == nil && err == nil {
 		round, end := context.WithCancel(ctx)
-		g.mu.Lock()
-		e := g.now
-		g.end = end
-		g.mu.Unlock()
+		runner.mu.Lock()
+		e := runner.now
+		runner.end = end
+		runner.mu.Unlock()
 		if e == nil {
 			<-round.Done()
 		} else {
-			err = g.serve(round, e)
+			err = runner.serve(round, e)
 		}
 		end()
 	}
@@ -261,14 +261,14 @@ func (g *endpointRunner) run(ctx context.Context) (err error) {
 }
 
 // serve serves e until ctx is done. Then it waits for running requests.
-func (g *endpointRunner) serve(ctx context.Context, e *endpoint) error {
+func (runner *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 	defer e.target.Hold()() // a program may store an object at any time
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	var parts errgroup.Group
 	parts.Go(func() error {
 		defer end()
 		e.resolveKeys(ctx)
-		if switched := g.mover.rekeyEmpty(ctx, e); switched {
+		if switched := runner.mover.rekeyEmpty(ctx, e); switched {
 			return nil
 		}
 
@@ -277,14 +277,14 @@ func (g *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 		var mover sync.WaitGroup
 		defer mover.Wait()
 		defer stop()
-		mover.Go(func() { g.mover.run(moving, e) })
+		mover.Go(func() { runner.mover.run(moving, e) })
 
-		all := g.ports.open(ctx, "S3 endpoint", e.listen)
+		all := runner.ports.open(ctx, "S3 endpoint", e.listen)
 		if all == nil {
 			return nil
 		}
 		l, s := all[0], serve.Server{Handler: e.Endpoint, Drain: endpointDrain}
-		g.log.Info("S3 endpoint", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
+		runner.log.Info("S3 endpoint", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
 		if e.cert.Load() != nil {
 			get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return e.cert.Load(), nil }
 			s.TLS = &tls.Config{GetCertificate: get, NextProtos: []string{"h2", "http/1.1"}, MinVersion: tls.VersionTLS12}
@@ -292,7 +292,7 @@ func (g *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 			var once sync.Once // or strangers could fill the log
 			l = serve.Local(l, func(peer net.Addr) {
 				once.Do(func() {
-					g.log.Warn("another machine was refused: it needs tls_cert or allow_plain", zap.Stringer("peer", peer))
+					runner.log.Warn("another machine was refused: it needs tls_cert or allow_plain", zap.Stringer("peer", peer))
 				})
 			})
 		}
@@ -301,24 +301,24 @@ func (g *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 	parts.Go(func() error { return e.Run(life) })
 	err := parts.Wait()
 	if failed := e.claim.End(); failed != nil {
-		g.log.Warn("the next start of the S3 endpoint may wait", zap.Error(failed))
+		runner.log.Warn("the next start of the S3 endpoint may wait", zap.Error(failed))
 	}
 	return err
 }
 
 // current returns the endpoint, or an error if it is off.
-func (g *endpointRunner) current() (*endpoint, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.now == nil {
+func (runner *endpointRunner) current() (*endpoint, error) {
+	runner.mu.Lock()
+	defer runner.mu.Unlock()
+	if runner.now == nil {
 		return nil, errors.New("the S3 endpoint does not run")
 	}
-	return g.now, nil
+	return runner.now, nil
 }
 
 // url returns the address of the endpoint for programs on this machine, or "" if the endpoint is off.
-func (g *endpointRunner) url() string {
-	e, err := g.current()
+func (runner *endpointRunner) url() string {
+	e, err := runner.current()
 	if err != nil {
 		return ""
 	}

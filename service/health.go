@@ -165,24 +165,24 @@ func explainFailure(t *machine.Target, err error) (reason, remedy string) {
 }
 
 // health describes the endpoint. It returns nil if the endpoint is off.
-func (g *endpointRunner) health() *daemon.EndpointHealth {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (runner *endpointRunner) health() *daemon.EndpointHealth {
+	runner.mu.Lock()
+	defer runner.mu.Unlock()
 
 	switch {
-	case g.now == nil && g.fault == nil:
+	case runner.now == nil && runner.fault == nil:
 		return nil
-	case g.now == nil:
+	case runner.now == nil:
 		return &daemon.EndpointHealth{State: daemon.EndpointFailing, Error: "its settings have a fault"}
 	}
-	s := g.now.health.status(g.now.target)
-	s.Bytes = g.now.LastSize()
+	s := runner.now.health.status(runner.now.target)
+	s.Bytes = runner.now.LastSize()
 	return &s
 }
 
 // testEndpoint serves [Client.TestEndpoint].
-func (g *endpointRunner) testEndpoint(ctx context.Context) error {
-	e, err := g.listening(ctx)
+func (runner *endpointRunner) testEndpoint(ctx context.Context) error {
+	e, err := runner.listening(ctx)
 	if err != nil {
 		return err
 	}
@@ -194,21 +194,21 @@ func (g *endpointRunner) testEndpoint(ctx context.Context) error {
 	}
 
 	// The endpoint works only if it has the claim. This waits for a takeover, and ends the report of the other machine.
-	_, _, err = g.epoch(e)(ctx)
+	_, _, err = runner.epoch(e)(ctx)
 	return err
 }
 
 // listening waits until the endpoint with the newest settings has opened its port.
-func (g *endpointRunner) listening(ctx context.Context) (*endpoint, error) {
+func (runner *endpointRunner) listening(ctx context.Context) (*endpoint, error) {
 	for {
-		g.mu.Lock()
-		fault := g.fault
-		g.mu.Unlock()
+		runner.mu.Lock()
+		fault := runner.fault
+		runner.mu.Unlock()
 		if fault != nil {
 			return nil, fault
 		}
 
-		e, err := g.current()
+		e, err := runner.current()
 		if err != nil {
 			return nil, err
 		}

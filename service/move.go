@@ -89,8 +89,8 @@ func (v *mover) update(change func(*MoveStatus)) MoveStatus {
 }
 
 // move serves [Client.MoveObjects].
-func (g *endpointRunner) move(ctx context.Context, q *MoveRequest) (MoveStatus, error) {
-	e, err := g.current()
+func (runner *endpointRunner) move(ctx context.Context, q *MoveRequest) (MoveStatus, error) {
+	e, err := runner.current()
 	if err != nil {
 		return MoveStatus{}, err
 	}
@@ -98,17 +98,17 @@ func (g *endpointRunner) move(ctx context.Context, q *MoveRequest) (MoveStatus, 
 	switch {
 	case q == nil:
 	case q.Cancel:
-		err = g.mover.cancel(ctx, e)
+		err = runner.mover.cancel(ctx, e)
 	default:
-		err = g.mover.plan(ctx, e, q.Target)
+		err = runner.mover.plan(ctx, e, q.Target)
 	}
 	if q != nil && (err == nil || q.Cancel) {
-		g.mover.wake()
+		runner.mover.wake()
 	}
 	if err != nil {
 		return MoveStatus{Error: err.Error(), Hint: errhint.Of(err)}, nil
 	}
-	return g.mover.update(func(s *MoveStatus) { s.Target = e.target.Name }), nil
+	return runner.mover.update(func(s *MoveStatus) { s.Target = e.target.Name }), nil
 }
 
 // plan records that the objects of e go to the newest key at a target.
@@ -127,7 +127,7 @@ func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 	if err != nil {
 		return err
 	}
-	place, err := t.NewestLocation(ctx)
+	location, err := t.NewestLocation(ctx)
 	if err != nil {
 		return err
 	}
@@ -135,19 +135,19 @@ func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 	switch {
 	case err != nil:
 		return err
-	case planned == place:
+	case planned == location:
 		return nil
 	case planned != noPlace:
 		err := errors.New("another move of the S3 objects is not finished")
 		return errhint.With(err, "To continue it: coffer s3 move\nTo give it up: coffer s3 move --cancel")
-	case place.Repository == keys.RepositoryID():
+	case location.Repository == keys.RepositoryID():
 		return nil
 	}
 
 	if err := checkUnused(ctx, e, t); err != nil {
 		return err
 	}
-	if err := checkRoom(ctx, e, t, place.Repository); err != nil {
+	if err := checkRoom(ctx, e, t, location.Repository); err != nil {
 		return err
 	}
 
@@ -157,7 +157,7 @@ func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 			return err
 		}
 	}
-	return e.target.Update(func(s *machine.State) { s.MoveTo = place })
+	return e.target.Update(func(s *machine.State) { s.MoveTo = location })
 }
 
 // checkUnused returns an error if the target t has S3 objects that are in use, other than those of e.
@@ -360,8 +360,8 @@ func (v *mover) advance(ctx context.Context, e *endpoint) error {
 		}
 	}
 
-	place := e.target.State().MoveTo
-	if place == (machine.ObjectLocation{}) {
+	location := e.target.State().MoveTo
+	if location == (machine.ObjectLocation{}) {
 		return v.eraseLeftovers(ctx, e, v.service.Machine().Targets()...)
 	}
 
@@ -371,11 +371,11 @@ func (v *mover) advance(ctx context.Context, e *endpoint) error {
 			e.Thaw()
 		}
 	}()
-	if err := v.copy(ctx, e, place); err != nil {
+	if err := v.copy(ctx, e, location); err != nil {
 		return err
 	}
 	e.moved.Store(true)
-	if err := e.claim.CommitMove(ctx, place); err != nil {
+	if err := e.claim.CommitMove(ctx, location); err != nil {
 		return err
 	}
 	return v.follow(ctx, e)
@@ -409,9 +409,9 @@ func (v *mover) follow(ctx context.Context, e *endpoint) error {
 }
 
 // copy makes the objects at a location equal to those of e, and verifies them. It leaves e frozen.
-func (v *mover) copy(ctx context.Context, e *endpoint, place machine.ObjectLocation) error {
+func (v *mover) copy(ctx context.Context, e *endpoint, location machine.ObjectLocation) error {
 	m := v.service.Machine()
-	t, keys, err := m.TargetOf(ctx, place)
+	t, keys, err := m.TargetOf(ctx, location)
 	if err != nil {
 		return err
 	}

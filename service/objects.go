@@ -15,8 +15,8 @@ type ObjectDamage struct {
 }
 
 // checkObjects serves [Client.CheckObjects].
-func (g *endpointRunner) checkObjects(ctx context.Context, q ObjectCheck) (ObjectDamage, error) {
-	e, err := g.current()
+func (runner *endpointRunner) checkObjects(ctx context.Context, q ObjectCheck) (ObjectDamage, error) {
+	e, err := runner.current()
 	if err != nil {
 		return ObjectDamage{}, err
 	}
@@ -34,16 +34,16 @@ func (g *endpointRunner) checkObjects(ctx context.Context, q ObjectCheck) (Objec
 }
 
 // endpointAt returns the endpoint if it uses a target, and otherwise nil.
-func (g *endpointRunner) endpointAt(target string) *endpoint {
-	if e, err := g.current(); err == nil && e.target.Name == target {
+func (runner *endpointRunner) endpointAt(target string) *endpoint {
+	if e, err := runner.current(); err == nil && e.target.Name == target {
 		return e
 	}
 	return nil
 }
 
 // Size implements [machine.Objects].
-func (g *endpointRunner) Size(ctx context.Context, target string) (int64, error) {
-	e := g.endpointAt(target)
+func (runner *endpointRunner) Size(ctx context.Context, target string) (int64, error) {
+	e := runner.endpointAt(target)
 	if e == nil {
 		return 0, nil
 	}
@@ -57,8 +57,8 @@ func (g *endpointRunner) Size(ctx context.Context, target string) (int64, error)
 }
 
 // Read implements [machine.Objects].
-func (g *endpointRunner) Read(ctx context.Context, target string, selects func(uint32) bool) (machine.ObjectsRead, error) {
-	e := g.endpointAt(target)
+func (runner *endpointRunner) Read(ctx context.Context, target string, selects func(uint32) bool) (machine.ObjectsRead, error) {
+	e := runner.endpointAt(target)
 	if e == nil {
 		return machine.ObjectsRead{}, errors.New("the endpoint has stopped")
 	}

@@ -119,7 +119,7 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	defer os.Remove(c.Control)
 	ctx, s.stop = context.WithCancel(ctx)
 	defer s.stop()
-	g, ctx := errgroup.WithContext(ctx)
+	group, ctx := errgroup.WithContext(ctx)
 	s.s3 = newEndpointRunner(m, &s.ports, s.metrics, newMover(s))
 	m.Objects = s.s3
 	s.Daemon = daemon.Start(ctx, daemon.Config{Machine: m, Problems: s.problems, Metrics: telemetry.Prefix(s.metrics, "")})
@@ -128,17 +128,17 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 
 	control := serve.Server{Handler: http.HandlerFunc(s.control), Drain: controlDrain}
 	answering, hangUp := context.WithCancel(context.Background()) // ends after the daemon, so that clients get its last events
-	g.Go(func() error { defer hangUp(); return s.Wait() })
-	g.Go(func() error { return control.Run(answering, socket) })
-	g.Go(func() error { return s.s3.run(ctx) })
-	g.Go(func() error { return s.servePage(ctx) })
-	g.Go(func() error { return s.serveMetrics(ctx) })
-	g.Go(func() error { return s.watchSettings(ctx, hup) })
-	g.Go(func() error { return s.watchVault(ctx) })
-	g.Go(func() error { return s.systemd.Watchdog(ctx, s.Alive) })
-	g.Go(func() error { return s.tellSystemd(ctx) })
+	group.Go(func() error { defer hangUp(); return s.Wait() })
+	group.Go(func() error { return control.Run(answering, socket) })
+	group.Go(func() error { return s.s3.run(ctx) })
+	group.Go(func() error { return s.servePage(ctx) })
+	group.Go(func() error { return s.serveMetrics(ctx) })
+	group.Go(func() error { return s.watchSettings(ctx, hup) })
+	group.Go(func() error { return s.watchVault(ctx) })
+	group.Go(func() error { return s.systemd.Watchdog(ctx, s.Alive) })
+	group.Go(func() error { return s.tellSystemd(ctx) })
 	go power.KeepAwake(ctx, s.Busy)
-	return g.Wait()
+	return group.Wait()
 }
 
 // Status describes the service at this moment.

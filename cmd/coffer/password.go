@@ -150,7 +150,7 @@ func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwor
 	if err != nil {
 		return err
 	}
-	if err := m.AddWay(ctx, way); err != nil {
+	if err := m.AddMethod(ctx, way); err != nil {
 		a.note("! %s", human.Sentence(err.Error()))
 	}
 	if err := a.keepPassword(ctx, f, m); err != nil {

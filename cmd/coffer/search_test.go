@@ -193,7 +193,7 @@ func TestRecoveryOfFamily(t *testing.T) {
 	old.saves("dear")
 	key := old.ring().Own[0]
 	kit := keyring.NewKit(key)
-	testfiles.Must(t, old.open().AddWay(t.Context(), keyring.Method{Kind: keyring.MethodHeirs, Since: now(), Kit: kit}))
+	testfiles.Must(t, old.open().AddMethod(t.Context(), keyring.Method{Kind: keyring.MethodHeirs, Since: now(), Kit: kit}))
 	twin := old.recovers("dear", old.path("target"), old.home+".key")
 	twin.saves("from the twin")
 	old.saves("from the first one")

@@ -30,7 +30,7 @@ const askTime = time.Minute
 func output(ctx context.Context, username string, in io.Reader, args ...string) (string, error) {
 	out := tail{most: 32 << 20} // a container may print without end
 	err := run(ctx, username, args, in, &out)
-	return strings.TrimSpace(string(out.b)), err
+	return strings.TrimSpace(string(out.data)), err
 }
 
 // Volume is a folder in which a Docker project stores files.

@@ -115,18 +115,18 @@ func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, er
 
 // tail keeps the last bytes that a command writes.
 type tail struct {
-	b    []byte
+	data []byte
 	most int
 }
 
 func (t *tail) Write(p []byte) (int, error) {
-	t.b = append(t.b, p...)
-	t.b = t.b[max(len(t.b)-t.most, 0):]
+	t.data = append(t.data, p...)
+	t.data = t.data[max(len(t.data)-t.most, 0):]
 	return len(p), nil
 }
 
 func (t *tail) text() string {
-	if s := strings.TrimSpace(string(t.b)); s != "" {
+	if s := strings.TrimSpace(string(t.data)); s != "" {
 		return ": " + s
 	}
 	return ""

@@ -66,7 +66,7 @@ func (o Others) String() string {
 // lostPart is one restore of lost files.
 type lostPart struct {
 	*loss.Selection
-	place destination
+	destination destination
 }
 
 // RestoreLost puts back the files of the open losses, each in its newest version that is not garbled. It replaces only
@@ -147,16 +147,16 @@ func (h *History) planLost(ctx context.Context, l lossOf, now loss.Side, o Resto
 	done.Garbled = done.Garbled || l.Garbled
 	done.Gaps = slices.Concat(done.Gaps, gaps, h.unseenGaps(l.present.Snapshot, o))
 
-	place, err := l.destination(o, found)
+	dest, err := l.destination(o, found)
 	if err != nil {
 		return nil, err
 	}
-	folder := filepath.Join(l.present.Top, place.inside)
+	folder := filepath.Join(l.present.Top, dest.inside)
 	if o.Path == "" {
 		o.Path = folder
 	}
 
-	files, older, failed := place.missing(slices.Concat(found.Lost, found.Along), l.Garbled)
+	files, older, failed := dest.missing(slices.Concat(found.Lost, found.Along), l.Garbled)
 	done.Failed = append(done.Failed, failed...)
 	if len(older) > 0 {
 		dir := filepath.Join(l.present.Top, loss.Found{Lost: older}.Dir())
@@ -166,15 +166,15 @@ func (h *History) planLost(ctx context.Context, l lossOf, now loss.Side, o Resto
 			Hint: "To replace them: " + h.command(o, dir, older[0].In.Snapshot) + "\nTo keep them: coffer backup --accept",
 		})
 	}
-	if found.Edited > 0 && (l.Garbled || l.Absent) && place.inside == "/" {
+	if found.Edited > 0 && (l.Garbled || l.Absent) && dest.inside == "/" {
 		good := found.LastGood.Snapshot
 		done.Others = append(done.Others, Others{Files: found.Edited, Since: good.Time, Command: h.command(o, folder, good)})
 	}
 
-	noise := slices.DeleteFunc(found.Noise, func(f loss.File) bool { return !hasNoise(place.of(f.Path)) })
+	noise := slices.DeleteFunc(found.Noise, func(f loss.File) bool { return !hasNoise(dest.of(f.Path)) })
 	var parts []lostPart
 	for _, s := range loss.Select(files, noise) {
-		parts = append(parts, lostPart{Selection: s, place: place})
+		parts = append(parts, lostPart{Selection: s, destination: dest})
 	}
 	return parts, nil
 }
@@ -189,7 +189,7 @@ type destination struct {
 func (l lossOf) destination(o RestoreOptions, found loss.Found) (destination, error) {
 	top := l.present.Top
 	if o.To == "" && !filepath.IsAbs(top) {
-		return destination{}, fmt.Errorf("%s: %w", l.Source, ErrNoPlace)
+		return destination{}, fmt.Errorf("%s: %w", l.Source, ErrForeignPath)
 	}
 	if o.To == "" {
 		return destination{inside: "/", dir: top}, nil
@@ -262,7 +262,7 @@ func (h *History) writeLost(ctx context.Context, parts []lostPart, o RestoreOpti
 	command := rand.Text()
 	for i, p := range parts {
 		r := restore.Options{
-			To:       p.place.dir,
+			To:       p.destination.dir,
 			Skip:     p.Skip,
 			Aside:    p.Aside,
 			Merge:    true,
@@ -273,8 +273,8 @@ func (h *History) writeLost(ctx context.Context, parts []lostPart, o RestoreOpti
 			More:     i < len(parts)-1,
 			Progress: o.Progress,
 		}
-		if p.place.inside != "/" {
-			r.Paths = []string{p.place.inside}
+		if p.destination.inside != "/" {
+			r.Paths = []string{p.destination.inside}
 			r.Strip = true
 		}
 

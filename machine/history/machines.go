@@ -17,7 +17,7 @@ func (h *History) Machines() (found []*History) {
 		if slices.ContainsFunc(found, func(h *History) bool { return slices.Contains(h.Backups, last) }) {
 			continue
 		}
-		h := &History{Target: h.Target, Host: last.Host, in: h.in}
+		h := &History{Target: h.Target, Host: last.Host, repoOf: h.repoOf}
 		for _, s := range all {
 			if s.Host == last.Host && last.Continues(s) {
 				h.Backups = append(h.Backups, s)
@@ -26,7 +26,7 @@ func (h *History) Machines() (found []*History) {
 		found = append(found, h)
 	}
 	age := func(x *History) int { // of its newest key, because a thief with an old key can invent a machine
-		return h.in[slices.MinFunc(x.Backups, func(a, b *snapshot.Snapshot) int { return h.in[a].Age - h.in[b].Age })].Age
+		return h.repoOf[slices.MinFunc(x.Backups, func(a, b *snapshot.Snapshot) int { return h.repoOf[a].Age - h.repoOf[b].Age })].Age
 	}
 	slices.SortStableFunc(found, func(a, b *History) int { return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time)) })
 	own := h.Own()

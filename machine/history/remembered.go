@@ -74,7 +74,7 @@ func (h *History) recallOffline(ctx context.Context) {
 	// A cached backup may be doubtful, too. The copies keep the cache from changing the backups of the other targets.
 	judged := slices.Clone(h.cached)
 	for _, in := range h.all {
-		judged = append(judged, &History{Backups: slices.Clone(in.Backups), in: in.in, using: in.using})
+		judged = append(judged, &History{Backups: slices.Clone(in.Backups), repoOf: in.repoOf, using: in.using})
 	}
 	setAside(overlap, judged...)
 }

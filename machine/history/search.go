@@ -39,12 +39,12 @@ func (h *History) Search(ctx context.Context, word string, until time.Time) ([]F
 		err := x.read(ctx, one, one.backups)
 
 		// The cache has the directories of the last backup, but not always those of older ones.
-		if one.in.forgot(err) {
+		if one.history.forgot(err) {
 			err = x.read(ctx, one, one.backups[len(one.backups)-1:])
 		}
 
 		// Callers say which other targets do not answer.
-		if one.in == h || !one.in.forgot(err) {
+		if one.history == h || !one.history.forgot(err) {
 			failed = errors.Join(failed, err)
 		}
 	}
@@ -82,7 +82,7 @@ func matcher(word string) func(name string) bool {
 
 // series contains the backups of one folder in one repository, oldest first.
 type series struct {
-	in      *History
+	history *History
 	backups []*snapshot.Snapshot
 }
 
@@ -97,7 +97,7 @@ func (h *History) series(until time.Time) []*series {
 		i := slices.IndexFunc(all, func(one *series) bool { return h.comparable(one.backups[0], s) })
 		if i < 0 {
 			i = len(all)
-			all = append(all, &series{in: h})
+			all = append(all, &series{history: h})
 		}
 		all[i].backups = append(all[i].backups, s)
 	}
@@ -136,7 +136,7 @@ func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 	last := backups[len(backups)-1]
 
 	// No backup contains the name of its top folder.
-	top := one.in.Top(last)
+	top := one.history.Top(last)
 	if !last.Single && x.match(filepath.Base(top)) {
 		hit := x.hit(top)
 		hit.asTop = max(hit.asTop, len(backups))
@@ -144,8 +144,8 @@ func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 		hit.saw(last.Time, true)
 	}
 
-	return one.in.Repo(last).Search(ctx, backups, x.match, func(s *snapshot.Snapshot, c snapshot.Change) {
-		hit := x.hit(filepath.Join(one.in.Top(s), c.Path))
+	return one.history.Repo(last).Search(ctx, backups, x.match, func(s *snapshot.Snapshot, c snapshot.Change) {
+		hit := x.hit(filepath.Join(one.history.Top(s), c.Path))
 		switch {
 		case c.New != nil && !c.New.Missing:
 			hit.lastIn[one] = last

@@ -39,31 +39,31 @@ type searchedTarget struct {
 
 // openTargets lists the backups at all targets of r.settings. It adds the older keys that it finds to r.keys.
 func (r *Recovery) openTargets(ctx context.Context) []*searchedTarget {
-	var places []*searchedTarget
+	var targets []*searchedTarget
 	var connecting sync.WaitGroup
 	for i, t := range r.settings.Targets {
 		p := &searchedTarget{Target: t}
-		places = append(places, p)
+		targets = append(targets, p)
 		connecting.Go(func() { p.err = p.connect(ctx, r.file, i > 0) })
 	}
 	connecting.Wait()
 
 	// A disk from a drawer may have only an older key, to which only a later target leads.
-	for _, p := range places {
+	for _, p := range targets {
 		if p.err == nil {
 			p.err = r.unlock(ctx, p)
 		}
 	}
-	for _, p := range places {
+	for _, p := range targets {
 		if errors.Is(p.err, seal.ErrKey) {
 			p.err = r.unlock(ctx, p)
 		}
 	}
 
-	for _, p := range places {
+	for _, p := range targets {
 		r.gather(ctx, p)
 	}
-	return places
+	return targets
 }
 
 // openOriginals looks at the addresses in r.former that it has not tried yet, and returns the backups there. The target

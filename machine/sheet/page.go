@@ -102,8 +102,8 @@ func digest(parts ...string) string {
 // prove that the owner has the present page, and not an older one with the same key.
 func (p Page) Number() string {
 	var facts []string
-	for _, place := range p.Targets {
-		facts = append(facts, place.ID)
+	for _, target := range p.Targets {
+		facts = append(facts, target.ID)
 	}
 	for _, s := range p.Servers {
 		facts = append(facts, s.Address)

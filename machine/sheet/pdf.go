@@ -67,9 +67,9 @@ func (s Text) KeyPDF(key seal.Key) ([]byte, error) {
 		p.text("Keep this page in a safe place, away from the computer. Anyone who has it can read all your backups. " +
 			"Never give it to anyone who asks for it, and do not take a photo.")
 
-		s.drawTargets(p, "The key alone", func(place TargetText) bool { return place.Online })
+		s.drawTargets(p, "The key alone", func(target TargetText) bool { return target.Online })
 		s.drawSteps(p, "Then choose “My recovery sheet”, and type the four lines.")
-		if slices.ContainsFunc(s.Targets, func(place TargetText) bool { return place.OnDisk }) {
+		if slices.ContainsFunc(s.Targets, func(target TargetText) bool { return target.OnDisk }) {
 			p.text("If the disk has a file named “Open the photos”, you can also double-click that file.")
 		}
 	})
@@ -91,7 +91,7 @@ func (s Text) CardPDF(code string) ([]byte, error) {
 		p.text("You need this card together with your password. Keep it with your passport, and do not write the " +
 			"password on it. It opens nothing by itself, but anyone who finds it can use up your ten tries.")
 
-		s.drawTargets(p, "Card and password", func(place TargetText) bool { return place.Online && !place.InVault })
+		s.drawTargets(p, "Card and password", func(target TargetText) bool { return target.Online && !target.InVault })
 		s.drawSteps(p, "Then choose “A card and a password”.")
 	})
 }
@@ -102,8 +102,8 @@ func (s Text) Handwritten() []string {
 	for _, server := range s.Servers {
 		texts = append(texts, server.Label(), server.Address)
 	}
-	for _, place := range s.Targets {
-		texts = append(texts, place.Text)
+	for _, target := range s.Targets {
+		texts = append(texts, target.Text)
 	}
 
 	words := strings.Fields(strings.Join(texts, " "))
@@ -146,14 +146,14 @@ func (s Text) draw(body func(sheetWriter), size float64) sheetWriter {
 // drawTargets lists the targets. Below each one that needs a login, it says that secret is not enough.
 func (s Text) drawTargets(p sheetWriter, secret string, needsLogin func(TargetText) bool) {
 	p.head("Your backups")
-	for _, place := range s.Targets {
+	for _, target := range s.Targets {
 		// The owner may have to type an address, so l, I and 1 must differ.
 		font := sheetFont
-		if place.Online {
+		if target.Online {
 			font = sheetMono
 		}
-		p.write(font, "B", p.size, 0, place.Text)
-		if needsLogin(place) {
+		p.write(font, "B", p.size, 0, target.Text)
+		if needsLogin(target) {
 			p.fillIn(secret + " cannot reach this place. My login for it is kept:")
 		}
 		p.Ln(p.size * 0.2)
