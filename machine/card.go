@@ -64,7 +64,8 @@ func (m *Machine) OldCards(card client.Card) []Finding {
 	var f Findings
 	for _, t := range m.Targets() {
 		if sum := t.State().Card; sum != 0 && sum != cardSum(card) && !m.Settings.Vault.CardApart {
-			f.Warn("vault", "Plug it in. If it is lost: coffer target remove "+human.ShellWord(t.Name), "%q still has the old card", t.Name)
+			f.Warn("vault", "Plug it in. If it is lost: coffer target remove "+human.ShellWord(t.Name),
+				"%q still has the old card", t.Name)
 		}
 	}
 	return f

@@ -108,7 +108,8 @@ func (m *Machine) apart(c *config.Target) error {
 		sameURL := c.URL != "" && c.URL == t.URL
 		nested := dir != "" && other != "" && (in || around)
 		if sameURL || nested {
-			return errhint.With(fmt.Errorf("this place is already the target %q", t.Name), "Choose another one: coffer target add")
+			return errhint.With(fmt.Errorf("this place is already the target %q", t.Name),
+				"Choose another one: coffer target add")
 		}
 	}
 	return nil
@@ -120,7 +121,8 @@ func (m *Machine) Off() error {
 	if err := m.Ring.Forget(); err != nil {
 		return err
 	}
-	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)), os.RemoveAll(filepath.Join(m.Settings.StateDir, snapshot.HistoryFile))); err != nil {
+	if err := errors.Join(os.RemoveAll(filepath.Join(m.Settings.StateDir, targetsFolder)),
+		os.RemoveAll(filepath.Join(m.Settings.StateDir, snapshot.HistoryFile))); err != nil {
 		return err
 	}
 	for _, k := range m.Settings.S3.Keys {

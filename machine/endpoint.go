@@ -73,7 +73,8 @@ type Endpoint struct {
 // Endpoint returns a claim with a new ID, without sending a request. Of all processes with the same lockScope, only
 // one may be able to run at a time. So a process need not wait for an earlier one of its scope.
 func (t *Target) Endpoint(lockScope string) *Endpoint {
-	return &Endpoint{target: t, id: rand.Text(), lockScope: cmp.Or(lockScope, rand.Text()), busy: semaphore.NewWeighted(1)}
+	return &Endpoint{target: t, id: rand.Text(), lockScope: cmp.Or(lockScope, rand.Text()),
+		busy: semaphore.NewWeighted(1)}
 }
 
 // Keys returns the keys of the objects, like [Target.EndpointKeys]. They stay the same after a move.
@@ -166,7 +167,8 @@ func (e *Endpoint) End() error {
 	defer e.busy.Release(1)
 
 	c := &claims{file: e.file}
-	if raw, _ := os.ReadFile(c.file); json.Unmarshal(raw, &c.known) != nil || c.known.ID != e.id || c.known.LockScope != e.lockScope {
+	if raw, _ := os.ReadFile(c.file); json.Unmarshal(raw, &c.known) != nil || c.known.ID != e.id ||
+		c.known.LockScope != e.lockScope {
 		return nil // this process has not had the target
 	}
 	c.known.Ended = true
@@ -252,7 +254,8 @@ func (t *Target) readClaimsOf(ctx context.Context, keys *seal.Keys) (*claims, er
 
 func (c *claims) get(ctx context.Context) error {
 	body, info, err := c.target.backend.Get(ctx, c.name, 0, 4096)
-	if c.unchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist); c.unchanged.IfAbsent || errors.Is(err, upstream.ErrDamaged) {
+	if c.unchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist); c.unchanged.IfAbsent ||
+		errors.Is(err, upstream.ErrDamaged) {
 		return nil
 	}
 	if err != nil {

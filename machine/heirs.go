@@ -35,14 +35,16 @@ func (m *Machine) HeirsDisks() (all []*Target, err error) {
 		} else if why := disk.Unportable(t.Dir()); why == "" {
 			all = append(all, t)
 		} else {
-			err = errhint.With(fmt.Errorf("other computers cannot read %q, because %s", t.Name, why), "Use a disk with exFAT: coffer target add FOLDER")
+			err = errhint.With(fmt.Errorf("other computers cannot read %q, because %s", t.Name, why),
+				"Use a disk with exFAT: coffer target add FOLDER")
 		}
 	}
 	if len(all) == 0 {
 		return nil, cmp.Or(away, err)
 	}
 	if Programs() == "" {
-		return nil, errhint.With(errors.New("this installation lacks the restore programs"), "Install a release of coffer, or build them: make restore")
+		return nil, errhint.With(errors.New("this installation lacks the restore programs"),
+			"Install a release of coffer, or build them: make restore")
 	}
 	return all, nil
 }
@@ -78,7 +80,8 @@ func (m *Machine) HeirsFindings() []Finding {
 		case !current && p.Heirs().Kit == nil:
 			f.Warn(OutdatedSheets, "", "%q still accepts the sheets until its next backup", t.Name)
 		case !current:
-			f.Warn(OutdatedSheets, "", "%q accepts these sheets after its next backup. Until then, it accepts the earlier ones, if there were any", t.Name)
+			f.Warn(OutdatedSheets, "",
+				"%q accepts these sheets after its next backup. Until then, it accepts the earlier ones, if there were any", t.Name)
 		case usable && p.Heirs().Kit != nil:
 			f.OK("heirs", "%q accepts the sheets", t.Name)
 		}
@@ -88,7 +91,8 @@ func (m *Machine) HeirsFindings() []Finding {
 	}
 
 	if disks < 2 && p.Heirs().Kit != nil {
-		f.Warn("heirs", "Add one, and keep it in another home: coffer target add FOLDER", "your family has no second disk, and a disk may fail after some years")
+		f.Warn("heirs", "Add one, and keep it in another home: coffer target add FOLDER",
+			"your family has no second disk, and a disk may fail after some years")
 	}
 	return f
 }
@@ -99,7 +103,8 @@ func (m *Machine) HeirsReminders(now time.Time) []Finding {
 	way := m.Ring.Profile().Heirs()
 	names := m.Settings.Heirs.Names()
 	if way.Kind == "" && len(names) > 0 {
-		f.Warn("old sheets", "Print new ones: coffer heirs replace", "the sheets of %s open only older backups", human.And(names))
+		f.Warn("old sheets", "Print new ones: coffer heirs replace", "the sheets of %s open only older backups",
+			human.And(names))
 	}
 
 	// All three are due on the anniversary of the sheets, so there is one reminder a year.

@@ -112,7 +112,9 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 	})
 	for i := range using {
 		if i > 0 || !room {
-			err = errors.Join(err, repos[i].Delete(ctx, own[i], func(s *snapshot.Snapshot) bool { return s.Incomplete }))
+			err = errors.Join(err, repos[i].Delete(ctx, own[i], func(s *snapshot.Snapshot) bool {
+				return s.Incomplete
+			}))
 		}
 	}
 	return err

@@ -93,7 +93,9 @@ func (m *Machine) Losses(ctx context.Context) (open []loss.Notice) {
 			continue
 		}
 		n := m.losses.Notice(history, f.Name, func() []*snapshot.Snapshot {
-			return slices.DeleteFunc(slices.Clone(remembered()), func(s *snapshot.Snapshot) bool { return s.Source != f.Name })
+			return slices.DeleteFunc(slices.Clone(remembered()), func(s *snapshot.Snapshot) bool {
+				return s.Source != f.Name
+			})
 		})
 		if n.Open() {
 			open = append(open, n)

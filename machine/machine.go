@@ -153,7 +153,9 @@ func (m *Machine) Others(ctx context.Context, t *Target) (all []*snapshot.Catalo
 }
 
 // CopyHistory copies all backups to t. It reads them from the first other target that answers.
-func (m *Machine) CopyHistory(ctx context.Context, t *Target, progress func(report.Progress)) (all backup.ImportReport, err error) {
+func (m *Machine) CopyHistory(
+	ctx context.Context, t *Target, progress func(report.Progress),
+) (all backup.ImportReport, err error) {
 	to, err := t.Open(ctx)
 	if err != nil {
 		return all, err

@@ -72,7 +72,9 @@ func deleteProbes(ctx context.Context, b upstream.Backend, name string) error {
 }
 
 // storeInParts stores content as an upload with one part.
-func storeInParts(ctx context.Context, backend upstream.ObjectBackend, name, content string, meta map[string]string) error {
+func storeInParts(
+	ctx context.Context, backend upstream.ObjectBackend, name, content string, meta map[string]string,
+) error {
 	id, err := backend.StartMultipart(ctx, name, upstream.PutOptions{Meta: meta})
 	if err != nil {
 		return err
@@ -80,7 +82,8 @@ func storeInParts(ctx context.Context, backend upstream.ObjectBackend, name, con
 
 	etag, err := backend.PutPart(ctx, name, id, 1, strings.NewReader(content), int64(len(content)))
 	if err == nil {
-		_, err = backend.CompleteMultipart(ctx, name, id, []upstream.Part{{Number: 1, ETag: etag}}, upstream.PutOptions{})
+		_, err = backend.CompleteMultipart(ctx, name, id, []upstream.Part{{Number: 1, ETag: etag}},
+			upstream.PutOptions{})
 	}
 	if err != nil {
 		_ = backend.AbortMultipart(ctx, name, id) // its error would say less than err

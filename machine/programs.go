@@ -66,7 +66,8 @@ func Programs() string {
 		program, err = filepath.EvalSymlinks(program)
 	}
 	for _, dir := range []string{"../lib/coffer/restore", "restore"} {
-		if dir = filepath.Join(filepath.Dir(program), dir); err == nil && disk.Exists(filepath.Join(dir, programsNote)) {
+		if dir = filepath.Join(filepath.Dir(program), dir); err == nil &&
+			disk.Exists(filepath.Join(dir, programsNote)) {
 			return dir
 		}
 	}
@@ -99,14 +100,17 @@ func (t *Target) CheckPrograms() string {
 	}
 
 	// The backups and the status report a share that does not answer.
-	text, _ := open.Guarded(context.Background(), t.guard, func() (string, error) { return t.checkPrograms(from, dir), nil })
+	text, _ := open.Guarded(context.Background(), t.guard, func() (string, error) {
+		return t.checkPrograms(from, dir), nil
+	})
 	return text
 }
 
 // checkPrograms is [Target.CheckPrograms] for the programs in from, and the folder dir of the target.
 func (t *Target) checkPrograms(from, dir string) string {
 	had, ours := len(programsIn(dir)) > 0, hasPrograms(dir)
-	if !had && (t.Machine.Ring.Profile().Heirs().Kit == nil || !isPortable(dir) || !disk.Exists(filepath.Join(dir, "repo"))) {
+	if !had && (t.Machine.Ring.Profile().Heirs().Kit == nil || !isPortable(dir) ||
+		!disk.Exists(filepath.Join(dir, "repo"))) {
 		return ""
 	}
 	switch changed, err := copyPrograms(from, dir); {

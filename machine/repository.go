@@ -115,7 +115,9 @@ func Unreadable(err error) bool {
 }
 
 // Delete deletes those of all that are chosen.
-func (r *Repository) Delete(ctx context.Context, all []*snapshot.Snapshot, chosen func(*snapshot.Snapshot) bool) (err error) {
+func (r *Repository) Delete(
+	ctx context.Context, all []*snapshot.Snapshot, chosen func(*snapshot.Snapshot) bool,
+) (err error) {
 	var ids []string
 	for _, s := range all {
 		if chosen(s) {
@@ -129,7 +131,9 @@ func (r *Repository) Delete(ctx context.Context, all []*snapshot.Snapshot, chose
 }
 
 // Copy copies the backups in several repositories to another one, those with the oldest key first.
-func Copy(ctx context.Context, from []*Repository, to *backup.Repo, forgotten bool, progress func(report.Progress)) (all backup.ImportReport, err error) {
+func Copy(
+	ctx context.Context, from []*Repository, to *backup.Repo, forgotten bool, progress func(report.Progress),
+) (all backup.ImportReport, err error) {
 	for _, repo := range slices.Backward(from) {
 		r, e := backup.Import(ctx, repo.Catalog, to.Catalog, forgotten, progress)
 		r.Snapshots = append(all.Snapshots, r.Snapshots...)

@@ -54,7 +54,8 @@ func syncedFolders() []string {
 	case runtime.GOOS == "darwin":
 		return []string{filepath.Join(home, "Library/CloudStorage"), filepath.Join(home, "Library/Mobile Documents")}
 	case runtime.GOOS == "windows":
-		return []string{cmp.Or(os.Getenv("OneDrive"), filepath.Join(home, "OneDrive")), filepath.Join(home, "iCloudDrive")}
+		return []string{cmp.Or(os.Getenv("OneDrive"), filepath.Join(home, "OneDrive")),
+			filepath.Join(home, "iCloudDrive")}
 	}
 	return nil
 }

@@ -191,7 +191,8 @@ func (t *Target) Remember(id seal.ID) error {
 
 func (t *Target) config(keys *seal.Keys) backup.Config {
 	u := t.Machine.Settings
-	c := backup.Config{Backend: keyring.Repository(t.backend, keys.RepositoryID()), Keys: keys, StateDir: u.StateDir, Log: t.Machine.Log.Named("backup")}
+	c := backup.Config{Backend: keyring.Repository(t.backend, keys.RepositoryID()), Keys: keys, StateDir: u.StateDir,
+		Log: t.Machine.Log.Named("backup")}
 	if u.CacheDir != "" {
 		c.CacheDir = filepath.Join(u.CacheDir, keys.RepositoryID().String())
 	}
@@ -320,7 +321,8 @@ func (t *Target) Listed() (ids []string) {
 func (t *Target) Memories() (all []*snapshot.Memory) {
 	id := t.State().ID
 	for _, key := range t.Machine.Ring.State().Own {
-		all = append(all, &snapshot.Memory{Dir: t.Machine.Settings.StateDir, Repo: key.Repository(id).RepositoryID(), Log: zap.NewNop()})
+		all = append(all, &snapshot.Memory{Dir: t.Machine.Settings.StateDir, Repo: key.Repository(id).RepositoryID(),
+			Log: zap.NewNop()})
 	}
 	return all
 }
@@ -342,7 +344,8 @@ func (t *Target) Away() error {
 	if t.Disk == "" || !disk.AnyLocked() {
 		return disk.ErrAway
 	}
-	return errhint.With(errhint.Reword(disk.ErrAway, "the disk is "+disk.Absence(true)), "Unlock the encrypted disk, or plug it in. Then try again.")
+	return errhint.With(errhint.Reword(disk.ErrAway, "the disk is "+disk.Absence(true)),
+		"Unlock the encrypted disk, or plug it in. Then try again.")
 }
 
 // Explain adds a hint for the user to an error of the target. If its disk or folder is missing, the result is

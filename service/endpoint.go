@@ -64,12 +64,14 @@ func (runner *endpointRunner) problems() (all []daemon.Problem) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
 	add := func(kind, general string, detail any, do string) {
-		all = append(all, daemon.Problem{Kind: kind, Text: human.Sentence(fmt.Sprint(general, ": ", detail)), General: general, Hint: do})
+		all = append(all, daemon.Problem{Kind: kind, Text: human.Sentence(fmt.Sprint(general, ": ", detail)),
+			General: general, Hint: do})
 	}
 	if runner.fault != nil {
 		add("endpoint", "the S3 endpoint does not work: its settings have a fault", runner.fault, "coffer config edit")
 	} else if runner.now != nil && runner.other != nil {
-		add("endpoint", "the S3 endpoint does not work", runner.other, `To use no endpoint here, run "coffer s3 off". To stop the other one, and continue with its objects here: coffer s3 on`)
+		add("endpoint", "the S3 endpoint does not work", runner.other,
+			`To use no endpoint here, run "coffer s3 off". To stop the other one, and continue with its objects here: coffer s3 on`)
 	} else if runner.now != nil {
 		all = runner.now.health.problems(runner.now.target)
 	}
@@ -187,7 +189,9 @@ func (runner *endpointRunner) use(m *machine.Machine) error {
 	return nil
 }
 
-func (runner *endpointRunner) start(e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey) (err error) {
+func (runner *endpointRunner) start(
+	e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey,
+) (err error) {
 	e.claim = target.Endpoint(lockScope(c.StateDir))
 	e.Endpoint, err = proxy.New(proxy.Config{
 		Backend: target.ObjectBackend(), Keys: e.claim, Epoch: runner.epoch(e), Access: keys, Report: e.health.noteRequest,
@@ -287,12 +291,14 @@ func (runner *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 		runner.log.Info("S3 endpoint", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
 		if e.cert.Load() != nil {
 			get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return e.cert.Load(), nil }
-			s.TLS = &tls.Config{GetCertificate: get, NextProtos: []string{"h2", "http/1.1"}, MinVersion: tls.VersionTLS12}
+			s.TLS = &tls.Config{GetCertificate: get, NextProtos: []string{"h2", "http/1.1"},
+				MinVersion: tls.VersionTLS12}
 		} else if !e.settings.AllowPlain {
 			var once sync.Once // or strangers could fill the log
 			l = serve.Local(l, func(peer net.Addr) {
 				once.Do(func() {
-					runner.log.Warn("another machine was refused: it needs tls_cert or allow_plain", zap.Stringer("peer", peer))
+					runner.log.Warn("another machine was refused: it needs tls_cert or allow_plain",
+						zap.Stringer("peer", peer))
 				})
 			})
 		}

@@ -37,7 +37,8 @@ func addLogin(_ context.Context, args []string) error {
 	if err == nil {
 		defer key.Close()
 		// Without conhost, a black window would stay open.
-		err = key.SetStringValue("coffer", "conhost.exe --headless "+windows.ComposeCommandLine(append([]string{installed()}, args...)))
+		err = key.SetStringValue("coffer",
+			"conhost.exe --headless "+windows.ComposeCommandLine(append([]string{installed()}, args...)))
 	}
 	if err != nil {
 		return fmt.Errorf("adding coffer to the programs that start at login: %w", err)
@@ -111,7 +112,8 @@ func install() error {
 
 	programs := os.DirFS(filepath.Join(filepath.Dir(path), "restore")) // for backup disks
 	if _, err := fs.Stat(programs, "restore.sh"); err == nil {
-		if err := errors.Join(os.RemoveAll(filepath.Join(dir, "restore")), os.CopyFS(filepath.Join(dir, "restore"), programs)); err != nil {
+		if err := errors.Join(os.RemoveAll(filepath.Join(dir, "restore")),
+			os.CopyFS(filepath.Join(dir, "restore"), programs)); err != nil {
 			return err
 		}
 	}

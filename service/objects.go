@@ -57,7 +57,9 @@ func (runner *endpointRunner) Size(ctx context.Context, target string) (int64, e
 }
 
 // Read implements [machine.Objects].
-func (runner *endpointRunner) Read(ctx context.Context, target string, selects func(uint32) bool) (machine.ObjectsRead, error) {
+func (runner *endpointRunner) Read(
+	ctx context.Context, target string, selects func(uint32) bool,
+) (machine.ObjectsRead, error) {
 	e := runner.endpointAt(target)
 	if e == nil {
 		return machine.ObjectsRead{}, errors.New("the endpoint has stopped")

@@ -30,7 +30,9 @@ const portRetry = 2 * time.Second
 
 // open calls listen until it succeeds, and remembers errors for the list of problems. what is the name of the server,
 // for example "S3 endpoint". If ctx is done first, open returns nil.
-func (p *ports) open(ctx context.Context, what string, listen func(context.Context) ([]net.Listener, error)) []net.Listener {
+func (p *ports) open(
+	ctx context.Context, what string, listen func(context.Context) ([]net.Listener, error),
+) []net.Listener {
 	for {
 		all, err := listen(ctx)
 		p.note(what, err)
@@ -77,8 +79,10 @@ func (p *ports) problems() []daemon.Problem {
 	if len(all) == 0 {
 		return nil
 	}
-	list := cmp.Or(map[string]string{"linux": "sudo ss -ltnp", "windows": "resmon"}[runtime.GOOS], "sudo lsof -iTCP -sTCP:LISTEN")
-	return []daemon.Problem{{Kind: "listen", Minor: true, Text: strings.Join(all, "; "), General: "another program uses a port of the service", Hint: "To see which program uses it: " + list}}
+	list := cmp.Or(map[string]string{"linux": "sudo ss -ltnp", "windows": "resmon"}[runtime.GOOS],
+		"sudo lsof -iTCP -sTCP:LISTEN")
+	return []daemon.Problem{{Kind: "listen", Minor: true, Text: strings.Join(all, "; "),
+		General: "another program uses a port of the service", Hint: "To see which program uses it: " + list}}
 }
 
 // PortIsTaken reports whether a program listens at address, so that the service could not.

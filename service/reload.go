@@ -108,7 +108,8 @@ func (s *service) reload() (restart []string, err error) {
 	if err := s.level.UnmarshalText([]byte(next.Log.Level)); err != nil {
 		return nil, err
 	}
-	if m, err = m.With(next); err == nil { // also without a change in next, because a file with an access key may be new
+	// Also without a change in next, because a file with an access key may be new.
+	if m, err = m.With(next); err == nil {
 		s.Use(m)
 	}
 	return restart, err

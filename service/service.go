@@ -79,7 +79,8 @@ func open(file string) (*service, error) {
 	state := stateOf(file) // before reading, so that a later change is noticed
 	c, err := config.LoadUser(file)
 	if err != nil {
-		return nil, &exitError{err, exitConfig, `correct the settings with "coffer config edit", or create them with "coffer setup"`}
+		return nil, &exitError{err, exitConfig,
+			`correct the settings with "coffer config edit", or create them with "coffer setup"`}
 	}
 	s := &service{metrics: telemetry.NewRegistry(coffer.Version()), pageWanted: make(chan struct{})}
 	if s.level, err = zap.ParseAtomicLevel(c.Log.Level); err != nil {
@@ -93,7 +94,8 @@ func open(file string) (*service, error) {
 	if e, simulated := env.As[Env](); simulated {
 		log = e.Logger()
 	}
-	if s.machine, err = machine.New(file, c, ring, machine.Options{Log: log, Metrics: s.metrics, Service: true}); err != nil {
+	if s.machine, err = machine.New(file, c, ring,
+		machine.Options{Log: log, Metrics: s.metrics, Service: true}); err != nil {
 		return nil, &exitError{err, exitConfig, ""}
 	}
 	s.systemd = telemetry.NewNotifier(log)
@@ -122,12 +124,14 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	group, ctx := errgroup.WithContext(ctx)
 	s.s3 = newEndpointRunner(m, &s.ports, s.metrics, newMover(s))
 	m.Objects = s.s3
-	s.Daemon = daemon.Start(ctx, daemon.Config{Machine: m, Problems: s.problems, Metrics: telemetry.Prefix(s.metrics, "")})
+	s.Daemon = daemon.Start(ctx,
+		daemon.Config{Machine: m, Problems: s.problems, Metrics: telemetry.Prefix(s.metrics, "")})
 	m.Log.Info("control socket", zap.String("path", c.Control))
 	s.systemd.Ready()
 
 	control := serve.Server{Handler: http.HandlerFunc(s.control), Drain: controlDrain}
-	answering, hangUp := context.WithCancel(context.Background()) // ends after the daemon, so that clients get its last events
+	// Ends after the daemon, so that clients get its last events.
+	answering, hangUp := context.WithCancel(context.Background())
 	group.Go(func() error { defer hangUp(); return s.Wait() })
 	group.Go(func() error { return control.Run(answering, socket) })
 	group.Go(func() error { return s.s3.run(ctx) })

@@ -55,7 +55,9 @@ func dial(ctx context.Context, path string) (net.Conn, error) {
 		return e.Dial(ctx, path)
 	}
 
-	return withShortName(path, func(short string) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "unix", short) })
+	return withShortName(path, func(short string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", short)
+	})
 }
 
 // peer returns the user ID of the client, which the kernel reports. The permissions of the socket are not enough,

@@ -81,7 +81,8 @@ func sharing(secret []byte) (*tls.Config, error) {
 	pool := x509.NewCertPool()
 	pool.AddCert(cert)
 	return &tls.Config{ServerName: "coffer", RootCAs: pool, ClientCAs: pool, ClientAuth: tls.RequireAndVerifyClientCert,
-		Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: key}}, MinVersion: tls.VersionTLS13}, nil
+		Certificates: []tls.Certificate{{Certificate: [][]byte{der},
+			PrivateKey: key}}, MinVersion: tls.VersionTLS13}, nil
 }
 
 // peer returns this user, because only this user knows the secret.

@@ -68,7 +68,8 @@ func startUnit(ctx context.Context) error {
 	lingers := disk.Exists("/var/lib/systemd/linger/"+me.Username) ||
 		command(ctx, "loginctl", "--no-ask-password", "enable-linger", me.Username) == nil
 	socket := fmt.Sprintf("/run/user/%s/systemd/private", me.Uid) // without a login, it appears a moment later
-	for end := time.Now().Add(30 * time.Second); lingers && !disk.Exists(socket) && time.Now().Before(end) && ctx.Err() == nil; {
+	for end := time.Now().Add(30 * time.Second); lingers && !disk.Exists(socket) && time.Now().Before(end) &&
+		ctx.Err() == nil; {
 		time.Sleep(100 * time.Millisecond)
 	}
 	turnOn := "Lingering is off, and polkit is missing or does not let you turn it on. Type: sudo loginctl enable-linger " +

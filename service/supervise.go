@@ -77,11 +77,13 @@ func runLogged(cmd *exec.Cmd, path string) error {
 	if info, err := os.Stat(path); err == nil && info.Size() > maxLog {
 		_ = os.Rename(path, path+".old") // on Windows, it fails while another service runs
 	}
-	if log, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err == nil { // backups matter more than their log
+	// Backups matter more than their log.
+	if log, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err == nil {
 		defer log.Close()
 		cmd.Stderr = log
 	}
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) } // Windows has no such signal, and ends both processes at logout
+	// Windows has no such signal, and ends both processes at logout.
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	inBackground(cmd)
 	return cmd.Run()
 }

@@ -27,7 +27,8 @@ import (
 var (
 	scale = flag.Float64("scale", 1, "size of the workloads; 1 is the full size")
 	reps  = flag.Int("reps", 3, "repetitions, of which the median counts")
-	work  = flag.String("work", "large,small,tree,big,database", "workloads, separated by commas; \"history\" takes about an hour")
+	work  = flag.String("work", "large,small,tree,big,database",
+		"workloads, separated by commas; \"history\" takes about an hour")
 
 	must    = testfiles.Must
 	samples = bench.Samples{} // by "tool workload/step/quantity"
@@ -67,9 +68,11 @@ type tool struct {
 
 func newTools(t *testing.T, server *testminio.Server, source string) []tool {
 	coffer := testuser.New(t, server.Env()...)
-	coffer.Must("coffer", "setup", "--yes", "--folder", source, "--target", server.Endpoint+"/coffer", "--paper-key", "key")
+	coffer.Must("coffer", "setup", "--yes", "--folder", source, "--target", server.Endpoint+"/coffer", "--paper-key",
+		"key")
 	coffer.Append("coffer.toml", "\n[keep]\ndaily = 1\n")
-	restic := testuser.New(t, append(server.Env(), "RESTIC_REPOSITORY=s3:"+server.Endpoint+"/restic", "RESTIC_PASSWORD=bench")...)
+	restic := testuser.New(t,
+		append(server.Env(), "RESTIC_REPOSITORY=s3:"+server.Endpoint+"/restic", "RESTIC_PASSWORD=bench")...)
 	restic.Must(testuser.Program(t, "restic"), "init")
 	return []tool{
 		{coffer, "coffer", filepath.Join("out", filepath.Base(source)), map[string]string{
@@ -77,7 +80,9 @@ func newTools(t *testing.T, server *testminio.Server, source string) []tool {
 			"accept": "backup --accept",
 		}},
 		{restic, "restic", filepath.Join("out", source), map[string]string{
-			"backup": "backup -q " + source, "restore": "restore -q latest --target out", "forget": "forget -q --keep-last 1", "prune": "prune -q",
+			"backup": "backup -q " +
+				source, "restore": "restore -q latest --target out", "forget": "forget -q --keep-last 1",
+			"prune":  "prune -q",
 			"accept": "backup -q " + source,
 		}},
 	}
@@ -155,7 +160,8 @@ func measure(o tool, server *testminio.Server, step, command string) {
 	sent, requests := counters(o.T, server)
 	sent, requests = (sent-sentBefore)/1e6, requests-requestsBefore
 	stored := sum(o.Must("find", filepath.Join(server.Dir, o.name), "-type", "f", "-printf", "size %s\n"), "size") / 1e6
-	for quantity, value := range map[string]float64{"wall": cost.Wall, "sent": sent, "requests": requests, "stored": stored} {
+	for quantity, value := range map[string]float64{"wall": cost.Wall, "sent": sent, "requests": requests,
+		"stored": stored} {
 		samples.Add(o.name+" "+step+"/"+quantity, value)
 	}
 	samples.Add(o.name+" peak", cost.Peak)

@@ -46,7 +46,8 @@ func run(t *testing.T) {
 	m.Must("coffer", "backup")
 	fillTargets(m)
 
-	measure := map[string]func(*testuser.Machine){"restore": measureRestore, "page": measurePage, "service": measureService}
+	measure := map[string]func(*testuser.Machine){"restore": measureRestore, "page": measurePage,
+		"service": measureService}
 	for part := range strings.SplitSeq(*parts, ",") {
 		if measure[part] == nil {
 			t.Fatalf("unknown part %q", part)
@@ -112,7 +113,8 @@ func measureService(m *testuser.Machine) {
 			return target.Backups[0].Saved.After(began)
 		})
 		used := bench.Used(process)
-		fmt.Printf("start: %.1f s of the processor, %.0f MiB at most, %.0f MB written\n", used.CPU, used.Peak, used.Written)
+		fmt.Printf("start: %.1f s of the processor, %.0f MiB at most, %.0f MB written\n", used.CPU, used.Peak,
+			used.Written)
 	}
 
 	start()

@@ -39,7 +39,8 @@ func main() { bench.Main("/dev/shm", run) }
 func run(t *testing.T) {
 	server := testminio.Start(t)
 	m := testuser.New(t, server.Env()...)
-	minio := &target{name: "minio", URL: server.Endpoint, Access: server.Access, Secret: server.Secret, process: server.Process}
+	minio := &target{name: "minio", URL: server.Endpoint, Access: server.Access, Secret: server.Secret,
+		process: server.Process}
 	must(t, minio.request("PUT", "rclone", nil, ""))
 	coffer, rclone := startCoffer(m, server), startRclone(m, server)
 	targets := []*target{minio, coffer, rclone}
@@ -62,7 +63,8 @@ func run(t *testing.T) {
 			wall, used := time.Since(began).Seconds(), bench.Used(o.process)
 			samples.Add(o.name, wall)
 			samples.Add(o.name+" cpu", (used.CPU-before)/gib)
-			fmt.Printf("%-7s %-10s wall %6.2f s  cpu %6.2f s  rss %.0f MiB\n", o.name, w.name, wall, used.CPU-before, used.RSS)
+			fmt.Printf("%-7s %-10s wall %6.2f s  cpu %6.2f s  rss %.0f MiB\n", o.name, w.name, wall, used.CPU-before,
+				used.RSS)
 		}
 		w.report(samples)
 		if w.method == "PUT" {
@@ -77,7 +79,9 @@ func run(t *testing.T) {
 	coffer.process.Kill()
 	m.Must("rm", "-r", ".local/state/coffer/s3/index")
 	began := time.Now()
-	m.Start("cofferd").Until("a listing", func() bool { return coffer.request("GET", "bench?list-type=2", nil, "") == nil })
+	m.Start("cofferd").Until("a listing", func() bool {
+		return coffer.request("GET", "bench?list-type=2", nil, "") == nil
+	})
 	bench.Note("rebuild/ms-per-1000-objects", time.Since(began).Seconds()*1e6/float64(objects))
 }
 
@@ -111,6 +115,7 @@ func startRclone(m *testuser.Machine, server *testminio.Server) *target {
 	m.Write("rclone.conf", fmt.Sprintf(
 		"[minio]\ntype = s3\nprovider = Minio\nenv_auth = true\nendpoint = %s\n\n[crypt]\ntype = crypt\nremote = minio:rclone\npassword = %s",
 		server.Endpoint, m.Must(program, "obscure", "bench")))
-	p := m.Start(program, "--config", "rclone.conf", "serve", "s3", "crypt:", "--addr", address, "--auth-key", "bench,benchsecret")
+	p := m.Start(program, "--config", "rclone.conf", "serve", "s3", "crypt:", "--addr", address, "--auth-key",
+		"bench,benchsecret")
 	return &target{name: "rclone", URL: "http://" + address, Access: "bench", Secret: "benchsecret", process: p}
 }

@@ -72,7 +72,8 @@ func measureApp(t *testing.T, users, sample int, allKeys bool) {
 			t.Fatalf("server %d has %.0f accounts, want %d", i+1, accounts, users)
 		}
 		fmt.Printf("server %d: %d users, at most %.0f MiB of memory, a ledger of %.1f MiB, a log of %.2f MiB\n",
-			i+1, users, bench.Used(a.processes[i]).Peak, float64(ledger.Size())/(1<<20), a.metric(i, "log_bytes")/(1<<20))
+			i+1, users, bench.Used(a.processes[i]).Peak, float64(ledger.Size())/(1<<20), a.metric(i,
+				"log_bytes")/(1<<20))
 	}
 
 	a.measureStarts()
@@ -90,8 +91,9 @@ func newApp(t *testing.T, users int) *app {
 		metrics := testuser.FreeAddress(t)
 		a.machines = append(a.machines, m)
 		a.metrics = append(a.metrics, metrics)
-		a.processes = append(a.processes, startServer(m, "--address", address, "--listen", address, "--metrics", metrics,
-			"--app", protocol.Public(key).String(), "--max-accounts", fmt.Sprint(users)))
+		a.processes = append(a.processes,
+			startServer(m, "--address", address, "--listen", address, "--metrics", metrics,
+				"--app", protocol.Public(key).String(), "--max-accounts", fmt.Sprint(users)))
 
 		m.Shows(0, "ready", "coffer-vault", "up", "--dir", m.Path("server"))
 		lines := strings.Split(strings.TrimSpace(m.Must("coffer-vault", "up", "--dir", m.Path("server"))), "\n")
@@ -110,7 +112,8 @@ func newApp(t *testing.T, users int) *app {
 			return err
 		}
 		for i, s := range a.servers {
-			if err := s.Call(t.Context(), protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer)); err != nil {
+			if err := s.Call(t.Context(), protocol.PathGossip, &protocol.GossipRequest{},
+				new(protocol.GossipAnswer)); err != nil {
 				return err
 			}
 			if len(a.group.Addresses) < len(a.servers) || a.metric(i, "has_leader") == 0 {
@@ -257,7 +260,8 @@ func (a *app) measureStarts() {
 		began := time.Now()
 		a.processes[i] = startServer(m)
 		a.processes[i].Until("the server answers", func() bool {
-			return a.servers[i].Call(a.t.Context(), protocol.PathGossip, &protocol.GossipRequest{}, new(protocol.GossipAnswer)) == nil
+			return a.servers[i].Call(a.t.Context(), protocol.PathGossip, &protocol.GossipRequest{},
+				new(protocol.GossipAnswer)) == nil
 		})
 		used := bench.Used(a.processes[i])
 		fmt.Printf("server %d starts in %.1f s, with %.1f s of processor time and %.0f MiB\n",

@@ -50,7 +50,9 @@ func main() {
 
 		recovery := with(t, "hsm", func(v *vault) (float64, error) { return v.recoveries(t.Context(), 20) })
 		bench.Want("recovery/ms-without-argon2", recovery, "<=", 100)
-		guesses := with(t, "memory", func(v *vault) (float64, error) { return v.guesses(t.Context(), *accounts, *clients) })
+		guesses := with(t, "memory", func(v *vault) (float64, error) {
+			return v.guesses(t.Context(), *accounts, *clients)
+		})
 		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 1500)
 		measureApp(t, *users, *sample, *allKeys)
 	})
@@ -137,10 +139,12 @@ func (v *vault) admit(ctx context.Context, n int) (owners []ed25519.PrivateKey, 
 	for err == nil && len(owners) < n {
 		friend := protocol.OwnerKey(v.laptops[len(owners)/keysPerLine%3].Keys[0], list.Vault)
 		line := protocol.NewInvitationKeys(protocol.NewCode())
-		t := &protocol.GossipRequest{Items: []protocol.Item{{Invitation: protocol.NewInvitation(friend, &list, "Guest", protocol.NextNumber(time.Now(), 0), line)}}, Skip: math.MaxUint32}
+		t := &protocol.GossipRequest{Items: []protocol.Item{{Invitation: protocol.NewInvitation(friend, &list, "Guest",
+			protocol.NextNumber(time.Now(), 0), line)}}, Skip: math.MaxUint32}
 		for by := line.Key; len(t.Items) <= keysPerLine; by = owners[len(owners)-1] {
 			_, owner, _ := ed25519.GenerateKey(nil)
-			owners, t.Items = append(owners, owner), append(t.Items, protocol.Item{Admission: protocol.NewAdmission(by, list.Vault, protocol.Public(owner))})
+			owners, t.Items = append(owners, owner), append(t.Items,
+				protocol.Item{Admission: protocol.NewAdmission(by, list.Vault, protocol.Public(owner))})
 		}
 		for _, s := range v.servers {
 			err = errors.Join(err, s.Call(ctx, protocol.PathGossip, t, new(protocol.GossipAnswer)))
@@ -183,7 +187,8 @@ func (v *vault) guesses(ctx context.Context, accounts, clients int) (float64, er
 	}
 	var links []*http.Client
 	for _, s := range v.servers {
-		links = append(links, &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(&s.ID), MaxIdleConnsPerHost: clients}})
+		links = append(links, &http.Client{Transport: &http.Transport{TLSClientConfig: protocol.ServerTLS(&s.ID),
+			MaxIdleConnsPerHost: clients}})
 	}
 	all := make([]*protocol.Guess, guessesPerAccount*accounts)
 	if err := each(accounts, clients, func(i int) error {
@@ -202,7 +207,8 @@ func (v *vault) guesses(ctx context.Context, accounts, clients int) (float64, er
 	})
 	took, n := time.Since(begin), float64(len(all))
 	perGuess := float64((v.cpu() - cpu).Microseconds()) / n
-	fmt.Printf("%.0f guesses/s; each takes %.0f us of processor time, clients included: %.0f/s on two idle cores\n", n/took.Seconds(), perGuess, 2e6/perGuess)
+	fmt.Printf("%.0f guesses/s; each takes %.0f us of processor time, clients included: %.0f/s on two idle cores\n",
+		n/took.Seconds(), perGuess, 2e6/perGuess)
 	return 2e6 / perGuess, err
 }
 
@@ -216,7 +222,9 @@ func (v *vault) cpu() time.Duration {
 }
 
 // account creates an account at the servers, and returns its guesses for it.
-func (v *vault) account(ctx context.Context, links []*http.Client, owner ed25519.PrivateKey, list protocol.Membership) ([]*protocol.Guess, error) {
+func (v *vault) account(
+	ctx context.Context, links []*http.Client, owner ed25519.PrivateKey, list protocol.Membership,
+) ([]*protocol.Guess, error) {
 	_, card, err := ed25519.GenerateKey(nil)
 	if err != nil {
 		return nil, err
@@ -252,7 +260,8 @@ func (v *vault) account(ctx context.Context, links []*http.Client, owner ed25519
 	var guesses []*protocol.Guess
 	for range guessesPerAccount {
 		_, element := ppss.GenerateKey()
-		guesses = append(guesses, protocol.NewGuess(card, protocol.Public(owner).AccountID(), state.Numbers.At(), element))
+		guesses = append(guesses,
+			protocol.NewGuess(card, protocol.Public(owner).AccountID(), state.Numbers.At(), element))
 	}
 	return guesses, nil
 }

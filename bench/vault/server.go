@@ -24,7 +24,8 @@ func serve(dir, address, keys string) error {
 	}
 	var token node.Token = testvault.InMemory{}
 	if keys == "hsm" {
-		c := hsm.Config{Module: "/usr/lib/softhsm/libsofthsm2.so", TokenLabel: "bench", Durable: filepath.Join(dir, "token"), RunDir: dir}
+		c := hsm.Config{Module: "/usr/lib/softhsm/libsofthsm2.so", TokenLabel: "bench",
+			Durable: filepath.Join(dir, "token"), RunDir: dir}
 		c.PIN = hsm.PIN("a PIN for one run")
 		if err := hsm.Provision(c); err != nil {
 			return err

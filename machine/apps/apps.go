@@ -144,7 +144,9 @@ func CopyUndumped(ctx context.Context, u *config.User, repo *backup.Repo, folder
 		failure, err := os.Stat(failureFile(u, f))
 		failing := err == nil && time.Since(failure.ModTime()).Abs() > dumpPatience
 		if s, _ := Of(f); !saved || failing || !s.Exists() {
-			o.Private = slices.DeleteFunc(slices.Clone(o.Private), func(p string) bool { return slices.Contains(patterns, p) })
+			o.Private = slices.DeleteFunc(slices.Clone(o.Private), func(p string) bool {
+				return slices.Contains(patterns, p)
+			})
 		}
 	}
 }

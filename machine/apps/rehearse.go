@@ -42,7 +42,8 @@ func (s Server) Rehearse(ctx context.Context, dump io.Reader, size int64) (table
 		if err != nil {
 			return 0, err
 		}
-		args = append([]string{"docker", "run", "--rm", "-i", "--network", "none", "--user", s.user, "--entrypoint", "sh", image}, args[1:]...)
+		args = append([]string{"docker", "run", "--rm", "-i", "--network", "none", "--user", s.user, "--entrypoint",
+			"sh", image}, args[1:]...)
 	} else if user == "" && os.Geteuid() == 0 {
 		user = s.user
 	}

@@ -185,7 +185,8 @@ func reach(ctx context.Context, process string, ways []Server) (first Server) {
 				s.variables = s.login
 			} else if len(pid) > 5 { // with PGREQUIREPEER, no other user can answer while the server is stopped
 				s.runAs = cmp.Or(osfs.UserName(owner), "nobody")
-				s.variables = "PGHOST=" + human.ShellWord(pid[4]) + " PGPORT=" + human.ShellWord(pid[3]) + " PGREQUIREPEER=" + human.ShellWord(s.runAs) + " "
+				s.variables = "PGHOST=" + human.ShellWord(pid[4]) + " PGPORT=" + human.ShellWord(pid[3]) +
+					" PGREQUIREPEER=" + human.ShellWord(s.runAs) + " "
 			}
 			var dir string
 			if dir, s.Err = s.query(ctx, s.where); s.Err == nil && same(process+"/root/"+dir, s.Dir) {

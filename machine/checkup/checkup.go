@@ -71,8 +71,9 @@ func Deleted(t *machine.Target) []machine.Finding {
 		return nil
 	}
 	return []machine.Finding{{Check: "deleted", State: "failed",
-		Text: fmt.Sprintf("somebody has deleted %s of this machine from %q (noticed %s)", human.Count(len(ids), "backup"), t.Name, human.When(noticed, time.Now())),
-		Fix:  "If you did not: coffer forget --undo; then coffer key replace. If you did: coffer check --quick --accept"}}
+		Text: fmt.Sprintf("somebody has deleted %s of this machine from %q (noticed %s)",
+			human.Count(len(ids), "backup"), t.Name, human.When(noticed, time.Now())),
+		Fix: "If you did not: coffer forget --undo; then coffer key replace. If you did: coffer check --quick --accept"}}
 }
 
 func (f *findings) target(ctx context.Context, t *machine.Target) {
@@ -97,11 +98,13 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "disk":
 		f.Warn("target", "plug it in: the backup starts by itself", "%q is %s", t.Name, disk.Absence(disk.AnyLocked()))
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "folder":
-		f.Warn("target", cmp.Or(errhint.Of(err), human.MissingFolder(t.Name, t.Path)), "the folder of %q is missing", t.Name)
+		f.Warn("target", cmp.Or(errhint.Of(err), human.MissingFolder(t.Name, t.Path)), "the folder of %q is missing",
+			t.Name)
 	case err != nil:
 		f.Fail("target", fmt.Errorf("%s: %w", t.Name, err), "coffer target edit "+human.ShellWord(t.Name))
 	case skew.Abs() > maxSkew:
-		f.Warn("target", "sudo timedatectl set-ntp true", "%s: the clocks differ by %v", t.Name, skew.Round(time.Second))
+		f.Warn("target", "sudo timedatectl set-ntp true", "%s: the clocks differ by %v", t.Name,
+			skew.Round(time.Second))
 	default:
 		f.OK("target", "%s: coffer can write, read and delete there", t.Name)
 	}
@@ -110,7 +113,8 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 // secrets checks who may read the files that contain secrets.
 func (f *findings) secrets() {
 	u := f.Settings
-	files := []string{f.File, u.StateDir, filepath.Join(u.StateDir, "backup.key"), filepath.Join(u.StateDir, "password.check")}
+	files := []string{f.File, u.StateDir, filepath.Join(u.StateDir, "backup.key"),
+		filepath.Join(u.StateDir, "password.check")}
 	for _, up := range u.Targets {
 		files = append(files, up.AccessKeyFile, up.SecretKeyFile)
 	}
@@ -141,7 +145,8 @@ func (f *findings) secrets() {
 		}
 		if secret.Exposed(info, mask) {
 			bad++
-			f.Fail("secrets", fmt.Errorf("%s: mode %v gives others access", file, info.Mode().Perm()), "chmod "+mode+" "+human.ShellWord(file))
+			f.Fail("secrets", fmt.Errorf("%s: mode %v gives others access", file, info.Mode().Perm()),
+				"chmod "+mode+" "+human.ShellWord(file))
 			continue
 		}
 	}
@@ -185,7 +190,8 @@ func Keys(m *machine.Machine) []machine.Finding {
 		case t.State().NoRoom:
 			f.Warn("old key", "Use a larger disk. Or, when another target is complete, erase this one and add it again.", "%q has no room for backups with the new key, and keeps the old one", t.Name)
 		case t.State().Using == seal.ID{}:
-			f.Warn("old key", do, "%q may still have the old key, because this machine has made no backup there yet", t.Name)
+			f.Warn("old key", do, "%q may still have the old key, because this machine has made no backup there yet",
+				t.Name)
 		default:
 			f.Warn("old key", do, "%q still has the old key, which also opens its new backups", t.Name)
 		}

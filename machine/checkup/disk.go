@@ -55,8 +55,10 @@ func sameDisk(t *machine.Target) []machine.Finding {
 			continue
 		}
 		if slices.ContainsFunc(drives(f.Path), func(d string) bool { return slices.Contains(own, d) }) {
-			return []machine.Finding{{Check: "disk", State: "warning", Fix: "Back up to another disk or a bucket: coffer target add",
-				Text: fmt.Sprintf("%q is on the same disk as %s, so it is no backup if this disk fails", t.Name, f.Name)}}
+			return []machine.Finding{{Check: "disk", State: "warning",
+				Fix: "Back up to another disk or a bucket: coffer target add",
+				Text: fmt.Sprintf("%q is on the same disk as %s, so it is no backup if this disk fails", t.Name,
+					f.Name)}}
 		}
 	}
 	return nil
@@ -94,7 +96,8 @@ func (f *findings) memory() {
 		open = openSwaps(b)
 	}
 	if len(open) > 0 {
-		f.Warn("memory", "encrypt it, or use zram: sudo swapoff "+open[0], "swap that may not be encrypted: %s", strings.Join(open, " "))
+		f.Warn("memory", "encrypt it, or use zram: sudo swapoff "+open[0], "swap that may not be encrypted: %s",
+			strings.Join(open, " "))
 	} else {
 		f.OK("memory", "swap is encrypted, or there is none")
 	}
@@ -108,7 +111,8 @@ func openSwaps(b []byte) (open []string) {
 	for s.Scan() {
 		name, _, _ := strings.Cut(s.Text(), " ")
 		name, _, _ = strings.Cut(name, "\t")
-		if name != "" && !strings.HasPrefix(name, "/dev/dm-") && !strings.HasPrefix(name, "/dev/mapper/") && !strings.HasPrefix(name, "/dev/zram") {
+		if name != "" && !strings.HasPrefix(name, "/dev/dm-") && !strings.HasPrefix(name, "/dev/mapper/") &&
+			!strings.HasPrefix(name, "/dev/zram") {
 			open = append(open, name)
 		}
 	}

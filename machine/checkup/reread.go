@@ -23,12 +23,14 @@ func Rounds(m *machine.Machine) (found machine.Findings) {
 	for _, f := range m.Settings.Folders {
 		rounds, err := backup.RereadRounds(m.RereadDir(f))
 		if err != nil {
-			found.Warn("reread", "The next backup begins a new round.", "the record of unchanged files cannot be read: %v", err)
+			found.Warn("reread", "The next backup begins a new round.",
+				"the record of unchanged files cannot be read: %v", err)
 		}
 
 		for _, round := range rounds {
 			days := human.Count(int64(math.Ceil(float64(round.Length)/float64(day))), "day")
-			text := fmt.Sprintf("backups read all files of %s again within %s, to find changes that keep size and time", config.FolderName(round.Top), days)
+			text := fmt.Sprintf("backups read all files of %s again within %s, to find changes that keep size and time",
+				config.FolderName(round.Top), days)
 			if !round.Late {
 				found.OK("reread", "%s", text)
 			} else {
@@ -54,7 +56,8 @@ func Differed(m *machine.Machine) (found machine.Findings) {
 		if len(recent) > 1 {
 			files += " and " + human.Count(len(recent)-1, "other file")
 		}
-		fix := "VeraCrypt does this, but so does a failing disk. Older versions: coffer history " + human.ShellPath(first)
+		fix := "VeraCrypt does this, but so does a failing disk. Older versions: coffer history " +
+			human.ShellPath(first)
 		found.Warn("differed", fix, "%s changed without a new size or time. The new content is saved", files)
 	}
 	return found

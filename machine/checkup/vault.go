@@ -80,7 +80,8 @@ func Protection(r *client.Report) string {
 
 	switch {
 	case len(names) > 1:
-		return human.And(names) + " protect your password. Without your card, nobody can guess it, not even all of them."
+		return human.And(names) +
+			" protect your password. Without your card, nobody can guess it, not even all of them."
 	case r.IsMember:
 		return "Your server protects your password. A thief of this server and of your card or a backup disk can guess it."
 	}
@@ -134,9 +135,11 @@ func (f *vaultFindings) passwordGuesses(r *client.Report) {
 		}
 		f.Fail("vault", errors.New("somebody has used up all ten tries, so your password does not work. Find out how he gets your card"), fix)
 	case p.NewCard:
-		f.Warn("vault", "Your password stays the same. Print the card: coffer key print", "somebody has used up all ten tries. You have a new card, and the old one opens nothing")
+		f.Warn("vault", "Your password stays the same. Print the card: coffer key print",
+			"somebody has used up all ten tries. You have a new card, and the old one opens nothing")
 	case p.Guesses > 0:
-		f.Warn("vault", "Was it you? coffer password --try\nIf not: coffer password --new-card", "somebody has tried %d of 10 passwords with your card", p.Guesses)
+		f.Warn("vault", "Was it you? coffer password --try\nIf not: coffer password --new-card",
+			"somebody has tried %d of 10 passwords with your card", p.Guesses)
 	}
 }
 
@@ -149,7 +152,8 @@ func (f *vaultFindings) passwordRenewal(r *client.Report) {
 		f.Warn("vault", "Ask a friend for a line, and type it here: coffer friends join",
 			"you were removed, or the friend who invited you is gone. So coffer cannot renew your password")
 	case errors.Is(p.Renewal, client.ErrUnknownPassword):
-		f.Warn("vault", "Type it once: coffer password --try\nOr set a new one: coffer password", "the servers have changed, and this machine does not know your password")
+		f.Warn("vault", "Type it once: coffer password --try\nOr set a new one: coffer password",
+			"the servers have changed, and this machine does not know your password")
 	case errors.Is(p.Renewal, client.ErrFewer):
 		f.Warn("vault", "If you agree: coffer password --renew",
 			"there are fewer friends now. With your card, %s of them together could guess your password",
@@ -221,7 +225,8 @@ func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 			if days := int(silent / (24 * time.Hour)); days > 0 {
 				text = whose + " has been silent for " + human.Count(days, "day")
 			}
-			if p != nil && p.Working == p.Needed && p.Needed >= r.Threshold { // otherwise, the password is older than this server
+			// Otherwise, the password is older than this server.
+			if p != nil && p.Working == p.Needed && p.Needed >= r.Threshold {
 				text += ". Until it is back, no other server may fail"
 			}
 			if o.Address == "" && !mine { // this machine has never reached it
@@ -239,7 +244,8 @@ func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 		case o.Unreached && mine:
 			address, _ := protocol.HostPort(o.Address)
 			host, port, _ := net.SplitHostPort(address)
-			f.Warn("vault", "In your router, forward TCP port "+port+" to "+host+".", "your friends cannot reach your server")
+			f.Warn("vault", "In your router, forward TCP port "+port+" to "+host+".",
+				"your friends cannot reach your server")
 		case o.Unreached:
 			f.Warn("vault", call, "the other servers cannot reach %s", whose)
 		case o.Unconnected:
@@ -257,7 +263,8 @@ func (f *vaultFindings) votes(r *client.Report) {
 			f.OK("vault", "you have voted to remove %s. This takes %d of the %d friends. If you invite %[1]s again, your vote ends with the next change of the friends", o.Name, len(r.Friends)/2+1, len(r.Friends))
 			continue
 		}
-		f.Warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By, o.Name)
+		f.Warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By,
+			o.Name)
 	}
 	for _, l := range r.Invitations {
 		switch {
@@ -267,7 +274,8 @@ func (f *vaultFindings) votes(r *client.Report) {
 		case l.Voted:
 			f.voted(r, l)
 		default:
-			fix := fmt.Sprintf("Call %s, and ask for the code: coffer friends confirm %s", l.Name, human.ShellWord(l.Name))
+			fix := fmt.Sprintf("Call %s, and ask for the code: coffer friends confirm %s", l.Name,
+				human.ShellWord(l.Name))
 			f.Warn("vault", fix, "%s has a server", l.Name)
 		}
 	}
@@ -358,7 +366,8 @@ func (f *vaultFindings) candidacy(r *client.Report) {
 	from := strings.Join(others, " or ")
 	switch linesLacking := votesLacking - len(c.Inviters); {
 	case linesLacking > 1:
-		f.OK(Joining, `your server needs %d more lines, from %s. Type each one into "coffer friends join"`, linesLacking, from)
+		f.OK(Joining, `your server needs %d more lines, from %s. Type each one into "coffer friends join"`,
+			linesLacking, from)
 	case linesLacking == 1:
 		f.OK(Joining, `your server needs a line from %s, too. Type it into "coffer friends join"`, from)
 	}

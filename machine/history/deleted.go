@@ -157,7 +157,8 @@ func (h *History) deletedGap(old Version, p Part, o RestoreOptions, files int) r
 	}
 	return report.Gap{
 		Kind: Deleted,
-		Text: fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), owner, human.When(old.Time, time.Now()), verb),
+		Text: fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), owner,
+			human.When(old.Time, time.Now()), verb),
 		Hint: get + ": " + h.command(o, p.Path, old.Backup),
 	}
 }

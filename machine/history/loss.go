@@ -192,7 +192,9 @@ func (l lossOf) connectGap(why string) report.Gap {
 
 // hasTwin reports whether a target that answers has a backup with the same files as b.
 func (l lossOf) hasTwin(b choose.Backup) bool {
-	return slices.ContainsFunc(l.backups, func(o choose.Backup) bool { return o.Offline == "" && o.Root.Subtree == b.Root.Subtree })
+	return slices.ContainsFunc(l.backups, func(o choose.Backup) bool {
+		return o.Offline == "" && o.Root.Subtree == b.Root.Subtree
+	})
 }
 
 // lossGaps returns a gap for each open loss that has files in the path of the restore o.

@@ -128,7 +128,9 @@ func (h *History) addInherited(l *lossOf) loss.Side {
 }
 
 // planLost returns the restores for one loss. It adds what the user must know about them to done.
-func (h *History) planLost(ctx context.Context, l lossOf, now loss.Side, o RestoreOptions, done *Recovered) ([]lostPart, error) {
+func (h *History) planLost(
+	ctx context.Context, l lossOf, now loss.Side, o RestoreOptions, done *Recovered,
+) ([]lostPart, error) {
 	found, gaps, err := h.findLost(ctx, l, now)
 	if err != nil {
 		return nil, err
@@ -162,13 +164,16 @@ func (h *History) planLost(ctx context.Context, l lossOf, now loss.Side, o Resto
 		dir := filepath.Join(l.present.Top, loss.Found{Lost: older}.Dir())
 		done.Gaps = append(done.Gaps, report.Gap{
 			Kind: "older",
-			Text: fmt.Sprintf("Your backups have newer versions of %s in %s. The versions here stay.", human.Count(len(older), "file"), config.FolderName(dir)),
-			Hint: "To replace them: " + h.command(o, dir, older[0].In.Snapshot) + "\nTo keep them: coffer backup --accept",
+			Text: fmt.Sprintf("Your backups have newer versions of %s in %s. The versions here stay.",
+				human.Count(len(older), "file"), config.FolderName(dir)),
+			Hint: "To replace them: " + h.command(o, dir, older[0].In.Snapshot) +
+				"\nTo keep them: coffer backup --accept",
 		})
 	}
 	if found.Edited > 0 && (l.Garbled || l.Absent) && dest.inside == "/" {
 		good := found.LastGood.Snapshot
-		done.Others = append(done.Others, Others{Files: found.Edited, Since: good.Time, Command: h.command(o, folder, good)})
+		done.Others = append(done.Others,
+			Others{Files: found.Edited, Since: good.Time, Command: h.command(o, folder, good)})
 	}
 
 	noise := slices.DeleteFunc(found.Noise, func(f loss.File) bool { return !hasNoise(dest.of(f.Path)) })
@@ -204,7 +209,8 @@ func (l lossOf) destination(o RestoreOptions, found loss.Found) (destination, er
 	if o.Path == "" {
 		o.Path = folder
 	}
-	return destination{inside: inside, dir: filepath.Join(o.folderFor(folder), osfs.FitPath(filepath.Base(folder)))}, nil
+	return destination{inside: inside,
+		dir: filepath.Join(o.folderFor(folder), osfs.FitPath(filepath.Base(folder)))}, nil
 }
 
 // of returns the path on this machine for a path of the backups.
@@ -217,7 +223,9 @@ func (d destination) of(name string) string {
 
 // missing returns those of files that are not on the disk, or only empty or garbled. The disk may be ahead of the last
 // backup. older are the absent files that the disk has in an older version.
-func (d destination) missing(files []loss.File, ransomware bool) (missing, older []loss.File, failed []report.FileError) {
+func (d destination) missing(
+	files []loss.File, ransomware bool,
+) (missing, older []loss.File, failed []report.FileError) {
 	for _, f := range files {
 		name := d.of(f.Path)
 		info, err := os.Lstat(name)

@@ -26,9 +26,13 @@ func (h *History) Machines() (found []*History) {
 		found = append(found, h)
 	}
 	age := func(x *History) int { // of its newest key, because a thief with an old key can invent a machine
-		return h.repoOf[slices.MinFunc(x.Backups, func(a, b *snapshot.Snapshot) int { return h.repoOf[a].Age - h.repoOf[b].Age })].Age
+		return h.repoOf[slices.MinFunc(x.Backups, func(a, b *snapshot.Snapshot) int {
+			return h.repoOf[a].Age - h.repoOf[b].Age
+		})].Age
 	}
-	slices.SortStableFunc(found, func(a, b *History) int { return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time)) })
+	slices.SortStableFunc(found, func(a, b *History) int {
+		return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time))
+	})
 	own := h.Own()
 	for _, h := range found {
 		h.Name, h.OldKey = h.Host, age(h) > 0
@@ -47,7 +51,9 @@ func (h *History) Rivals(other *History) bool {
 
 // called returns the machines with a name. The name is a host name, or [History.Name] from any target.
 func called(machines []*History, name string) []*History {
-	return slices.DeleteFunc(slices.Clone(machines), func(h *History) bool { return name != h.Host && name != h.longName() })
+	return slices.DeleteFunc(slices.Clone(machines), func(h *History) bool {
+		return name != h.Host && name != h.longName()
+	})
 }
 
 // longName returns the host name, and the first digits of the machine's history.

@@ -113,7 +113,8 @@ type search struct {
 // hit is what a search knows about one path.
 type hit struct {
 	Found
-	asTop   int                            // number of backups that have the path as their top folder, at the target with the most
+	// Number of backups that have the path as their top folder, at the target with the most.
+	asTop   int
 	counted map[versionKey]*series         // which series has counted a version; the others repeat it
 	lastIn  map[*series]*snapshot.Snapshot // the last backup with the path
 }

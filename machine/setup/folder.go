@@ -114,7 +114,8 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 	for _, v := range volumes {
 		f := config.Folder{Path: config.FolderName(v.Path), Schedule: folder.Schedule}
 		size, _ := Measure(ctx, f) // the backup reports errors
-		notes.OK("apps", "The Docker project %s also stores files in %s (%s). They are backed up, too", v.Project, f.Path, human.Size(size))
+		notes.OK("apps", "The Docker project %s also stores files in %s (%s). They are backed up, too", v.Project,
+			f.Path, human.Size(size))
 		all = append(all, f)
 	}
 

@@ -87,7 +87,9 @@ func (r *Recovery) openOriginals(ctx context.Context) (found []*history.History)
 
 // knows reports whether the address of t is a target of r already.
 func (r *Recovery) knows(t config.Target) bool {
-	return slices.ContainsFunc(slices.Concat(r.targets, r.failed, r.former), func(p *searchedTarget) bool { return p.SameAddress(t) })
+	return slices.ContainsFunc(slices.Concat(r.targets, r.failed, r.former), func(p *searchedTarget) bool {
+		return p.SameAddress(t)
+	})
 }
 
 // connect opens the backend of p for reading. file is the future settings file. If hurry is set, it waits only for
@@ -145,9 +147,10 @@ func (r *Recovery) gather(ctx context.Context, p *searchedTarget) {
 		p.err = fmt.Errorf("%s: %w", p.Name, err)
 		return
 	}
-	p.all, p.err = history.Gather(&machine.Target{Target: p.Target}, repos, func(repo *backup.Repo) ([]*snapshot.Snapshot, error) {
-		return repo.Rewind(ctx, r.stolen)
-	})
+	p.all, p.err = history.Gather(&machine.Target{Target: p.Target}, repos,
+		func(repo *backup.Repo) ([]*snapshot.Snapshot, error) {
+			return repo.Rewind(ctx, r.stolen)
+		})
 }
 
 // repositories opens a repository for each key at the target b, which has this name and id.
@@ -232,7 +235,8 @@ func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps
 		case !errors.Is(p.err, seal.ErrKey):
 			gaps = append(gaps, unread(p.Name, p.err, r.HowToOpen(p.Target)))
 		case p.profile.Host == last.Host && p.profile.Created.After(m.Ring.Profile().Created):
-			text := fmt.Sprintf("%q has backups of %q with a newer key, which was made %s.", p.Name, last.Host, human.When(p.profile.Created, time.Now()))
+			text := fmt.Sprintf("%q has backups of %q with a newer key, which was made %s.", p.Name, last.Host,
+				human.When(p.profile.Created, time.Now()))
 			gaps = append(gaps, report.Gap{Kind: "replaced key", Text: text, Hint: useNewKey})
 		}
 	}

@@ -23,7 +23,9 @@ var ErrSetUp = errors.New("this machine is set up already")
 
 // Create sets this computer up with a new key. It creates the targets of the settings. It writes the settings file
 // last, so a computer with this file is set up completely.
-func Create(ctx context.Context, file string, settings *config.User, key seal.Key, ways ...keyring.Method) (*machine.Machine, error) {
+func Create(
+	ctx context.Context, file string, settings *config.User, key seal.Key, ways ...keyring.Method,
+) (*machine.Machine, error) {
 	m, err := prepare(file, settings)
 	if err != nil {
 		return nil, err

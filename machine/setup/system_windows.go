@@ -4,7 +4,8 @@ import "os"
 
 // homeJunk is excluded from the backup of a home folder: caches, the copy of coffer.exe, and files that Windows keeps
 // locked.
-var homeJunk = []string{"/AppData/Local/Temp/", "/AppData/Local/coffer/", "/AppData/Local/Microsoft/Windows/", "/NTUSER.DAT*", "/ntuser.dat*"}
+var homeJunk = []string{"/AppData/Local/Temp/", "/AppData/Local/coffer/", "/AppData/Local/Microsoft/Windows/",
+	"/NTUSER.DAT*", "/ntuser.dat*"}
 
 // readable returns an error if this user cannot read path.
 func readable(path string) error {

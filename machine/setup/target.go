@@ -184,7 +184,8 @@ func NewDiskTarget(ctx context.Context, uuid string) (config.Target, error) {
 	}
 	t, err := NewTarget(d.Path)
 	if err == nil && !disk.Exists(filepath.Join(d.Path, t.Path)) && writable(d.Path) != nil {
-		err = errhint.With(fmt.Errorf("only root may write to %s", d.Path), fmt.Sprintf("sudo chown %d %s", os.Getuid(), human.ShellWord(d.Path)))
+		err = errhint.With(fmt.Errorf("only root may write to %s", d.Path),
+			fmt.Sprintf("sudo chown %d %s", os.Getuid(), human.ShellWord(d.Path)))
 	}
 	return t, err
 }

@@ -64,7 +64,8 @@ func (h HeirPage) draw(s keyring.HeirSheet, size float64) *fpdf.Fpdf {
 	p.SetY(12)
 
 	p.write("B", 22, 0, "%s’s photos and papers", h.Owner)
-	p.text("Sheet %d of 3, for %s. Date of the sheets: %s.", s.Person(), h.People[s.Person()-1], keyring.SheetDate(h.Made))
+	p.text("Sheet %d of 3, for %s. Date of the sheets: %s.", s.Person(), h.People[s.Person()-1],
+		keyring.SheetDate(h.Made))
 	p.Ln(3)
 	p.text("%s keeps copies of photos, letters and papers on a disk. The disk is locked. This sheet is half of its key. "+
 		"Each of these two people has another half:", h.Owner)
