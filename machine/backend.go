@@ -34,7 +34,8 @@ func SaveAccessKeys(file string, t *config.Target, access, secret string) error 
 	at, _ := t.Location()
 	sum := sha256.Sum256([]byte(t.URL))
 	name := filepath.Join(SecretsFolder, fmt.Sprintf("%s-%x", filepath.Base(at.Bucket), sum[:4]))
-	t.AccessKeyFile, t.SecretKeyFile = name+".access-key", name+".secret-key"
+	t.AccessKeyFile = name + ".access-key"
+	t.SecretKeyFile = name + ".secret-key"
 	return errors.Join(SaveSecret(file, t.AccessKeyFile, access), SaveSecret(file, t.SecretKeyFile, secret))
 }
 
@@ -82,7 +83,8 @@ const probeFolder = "coffer-test/"
 // S3 returns whole seconds, so a skew of a second means nothing.
 func Probe(ctx context.Context, b upstream.Backend) (skew time.Duration, err error) {
 	began := time.Now()
-	name, body := probeFolder+rand.Text(), []byte(rand.Text())
+	name := probeFolder + rand.Text()
+	body := []byte(rand.Text())
 	if _, err := b.Put(ctx, name, bytes.NewReader(body), int64(len(body)), upstream.PutOptions{}); err != nil {
 		return 0, fmt.Errorf("writing: %w", err)
 	}

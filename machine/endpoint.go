@@ -104,8 +104,8 @@ func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 	return e.target.readClaimsOf(ctx, keys)
 }
 
-// Epoch returns the number of the epoch in which only this process writes S3 objects. Since the epoch first, nobody else
-// has written any.
+// Epoch returns the number of the epoch in which only this process writes S3 objects. Since the epoch first, nobody
+// else has written any.
 //
 // The first call takes over the target, also from a clone of this machine. It waits if the clone may still write. The
 // error is [ErrOtherEndpoint] if the target belongs to another machine, or if a clone has taken it over since. It is
@@ -254,8 +254,8 @@ func (t *Target) readClaimsOf(ctx context.Context, keys *seal.Keys) (*claims, er
 
 func (c *claims) get(ctx context.Context) error {
 	body, info, err := c.target.backend.Get(ctx, c.name, 0, 4096)
-	if c.unchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist); c.unchanged.IfAbsent ||
-		errors.Is(err, upstream.ErrDamaged) {
+	c.unchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist)
+	if c.unchanged.IfAbsent || errors.Is(err, upstream.ErrDamaged) {
 		return nil
 	}
 	if err != nil {
@@ -286,7 +286,8 @@ func (c *claims) take(ctx context.Context, next claim) error {
 	next.Machine = k.Self
 	next.Host = c.target.Machine.Settings.Host
 	k.claim = next
-	k.First, k.Ended = cmp.Or(k.First, k.Number), false
+	k.First = cmp.Or(k.First, k.Number)
+	k.Ended = false
 	if err := c.keep(); err != nil {
 		return err
 	}
@@ -296,7 +297,8 @@ func (c *claims) take(ctx context.Context, next claim) error {
 // put writes the known claim to the target. It may use the reserve of a full disk, or nobody could delete objects.
 func (c *claims) put(ctx context.Context) error {
 	plain, _ := json.Marshal(c.known.claim) // never fails for this type
-	sealed, o := c.keys.Seal(c.name, plain), c.unchanged
+	sealed := c.keys.Seal(c.name, plain)
+	o := c.unchanged
 	o.Reserve = true
 	_, err := c.target.backend.Put(ctx, c.name, bytes.NewReader(sealed), int64(len(sealed)), o)
 	return err

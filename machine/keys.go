@@ -126,19 +126,23 @@ func (m *Machine) missing(old, next []*snapshot.Snapshot) (size int64, complete 
 	complete = true
 	for _, f := range m.Settings.Folders {
 		var need, have int64
-		saved, done := false, false
+		saved := false
+		done := false
 		for _, s := range old {
 			if s.Source == f.Name && !s.Incomplete {
-				need, saved = s.Stats.Bytes, true
+				need = s.Stats.Bytes
+				saved = true
 			}
 		}
 		for _, s := range next {
 			if s.Source == f.Name {
-				have, done = s.Stats.Bytes, done || !s.Incomplete
+				have = s.Stats.Bytes
+				done = done || !s.Incomplete
 			}
 		}
 		if saved && !done {
-			size, complete = size+max(need-have, 0), false
+			size += max(need-have, 0)
+			complete = false
 		}
 	}
 	return size, complete

@@ -117,7 +117,8 @@ func (m *Machine) addTargets() error {
 // the metrics.
 func (m *Machine) With(settings *config.User) (*Machine, error) {
 	next := *m
-	next.Settings, next.targets = settings, nil
+	next.Settings = settings
+	next.targets = nil
 	return &next, next.addTargets()
 }
 

@@ -17,8 +17,8 @@ import (
 	"coffer/keyring"
 )
 
-// ownTargetsFile is in the state folder. It lists the addresses in the vault's metadata that belong to this machine. Other
-// machines with the same key share the metadata, so a machine removes only its own addresses.
+// ownTargetsFile is in the state folder. It lists the addresses in the vault's metadata that belong to this machine.
+// Other machines with the same key share the metadata, so a machine removes only its own addresses.
 const ownTargetsFile = "metadata-targets.json"
 
 // KeepMetadata adds the targets of m to the vault's metadata, and removes those that have left its settings. With this
@@ -61,8 +61,8 @@ func (m *Machine) KeepMetadata(ctx context.Context) error {
 	return errors.Join(unreadable, m.saveOwnTargets(present))
 }
 
-// ClaimMetadata records that targets belong or belonged to m. [KeepMetadata] removes them from the metadata if the settings
-// lack them.
+// ClaimMetadata records that targets belong or belonged to m. [KeepMetadata] removes them from the metadata if the
+// settings lack them.
 func (m *Machine) ClaimMetadata(targets []config.Target) error {
 	_, err := m.claimMetadata(targets)
 	return err

@@ -66,8 +66,8 @@ func Programs() string {
 		program, err = filepath.EvalSymlinks(program)
 	}
 	for _, dir := range []string{"../lib/coffer/restore", "restore"} {
-		if dir = filepath.Join(filepath.Dir(program), dir); err == nil &&
-			disk.Exists(filepath.Join(dir, programsNote)) {
+		dir = filepath.Join(filepath.Dir(program), dir)
+		if err == nil && disk.Exists(filepath.Join(dir, programsNote)) {
 			return dir
 		}
 	}
@@ -94,7 +94,8 @@ func (t *Target) AddPrograms() error {
 // read new backups. It returns a message for the user, or "" if nothing differed. A disk without programs gets them
 // only if it accepts the heirs' sheets.
 func (t *Target) CheckPrograms() string {
-	from, dir := Programs(), t.Dir()
+	from := Programs()
+	dir := t.Dir()
 	if from == "" || dir == "" {
 		return ""
 	}
@@ -108,18 +109,22 @@ func (t *Target) CheckPrograms() string {
 
 // checkPrograms is [Target.CheckPrograms] for the programs in from, and the folder dir of the target.
 func (t *Target) checkPrograms(from, dir string) string {
-	had, ours := len(programsIn(dir)) > 0, hasPrograms(dir)
+	had := len(programsIn(dir)) > 0
+	ours := hasPrograms(dir)
 	if !had && (t.Machine.Ring.Profile().Heirs().Kit == nil || !isPortable(dir) ||
 		!disk.Exists(filepath.Join(dir, "repo"))) {
 		return ""
 	}
 	switch changed, err := copyPrograms(from, dir); {
 	case err != nil:
-		return fmt.Sprintf("The restore programs on %q may have been changed, so do not run them. coffer cannot replace them: %v.", t.Name, err)
+		return fmt.Sprintf("The restore programs on %q may have been changed, so do not run them. "+
+			"coffer cannot replace them: %v.", t.Name, err)
 	case changed && had && !ours:
-		return fmt.Sprintf("%q had files with the names of coffer's restore programs. Their names now end with \".old\". Run them only if they are yours.", t.Name)
+		return fmt.Sprintf("%q had files with the names of coffer's restore programs. "+
+			"Their names now end with \".old\". Run them only if they are yours.", t.Name)
 	case changed && had:
-		return fmt.Sprintf("coffer has replaced the restore programs on %q, because they differed from its own. This is normal after an update of coffer.", t.Name)
+		return fmt.Sprintf("coffer has replaced the restore programs on %q, because they differed from its own. "+
+			"This is normal after an update of coffer.", t.Name)
 	}
 	return ""
 }
@@ -129,7 +134,8 @@ const programsFolder = "restore"
 
 var (
 	// programName matches the names of coffer's restore programs.
-	programName = regexp.MustCompile(`^(?i:restore\.(sh|exe)|open the photos\.html?|restore/(Linux|Darwin|[a-z]+BSD)-\w+)$`)
+	programName = regexp.MustCompile(
+		`^(?i:restore\.(sh|exe)|open the photos\.html?|restore/(Linux|Darwin|[a-z]+BSD)-\w+)$`)
 	// lookalike matches other programs that a person would take for one of them.
 	lookalike = regexp.MustCompile(`^(?i)(restore|recover|read ?me|open.*photo).*\.` +
 		`(app|bat|cmd|com|command|desktop|exe|hta|html?|jar|js|lnk|msi|ps1|py|scr|sh|url|vbs)$`)
@@ -163,7 +169,8 @@ func hasPrograms(dir string) bool {
 func copyPrograms(from, to string) (changed bool, err error) {
 	ours := hasPrograms(to)
 	remove := func(name string) {
-		file, away := filepath.Join(to, name), os.Remove
+		file := filepath.Join(to, name)
+		away := os.Remove
 		mayBeUsers := !ours && !hasContent(file, []byte(folderNote))
 		isLookalike := lookalike.MatchString(name) && !programName.MatchString(name)
 		if mayBeUsers || isLookalike {

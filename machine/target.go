@@ -55,7 +55,8 @@ func (m *Machine) newTarget(c config.Target) (*Target, error) {
 	if err != nil {
 		return nil, err
 	}
-	u.Log, u.Metrics = m.Log.Named("upstream"), telemetry.Counters(telemetry.Prefix(labels, "store"))
+	u.Log = m.Log.Named("upstream")
+	u.Metrics = telemetry.Counters(telemetry.Prefix(labels, "store"))
 	u.Verify = t.verify
 	t.guard = u.Guard
 	t.backend, err = open.Later(u)

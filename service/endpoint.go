@@ -71,7 +71,8 @@ func (runner *endpointRunner) problems() (all []daemon.Problem) {
 		add("endpoint", "the S3 endpoint does not work: its settings have a fault", runner.fault, "coffer config edit")
 	} else if runner.now != nil && runner.other != nil {
 		add("endpoint", "the S3 endpoint does not work", runner.other,
-			`To use no endpoint here, run "coffer s3 off". To stop the other one, and continue with its objects here: coffer s3 on`)
+			`To use no endpoint here, run "coffer s3 off". `+
+				`To stop the other one, and continue with its objects here: coffer s3 on`)
 	} else if runner.now != nil {
 		all = runner.now.health.problems(runner.now.target)
 	}
@@ -105,7 +106,8 @@ func (runner *endpointRunner) epoch(e *endpoint) objects.Epoch {
 		}
 		runner.other = nil
 		if errors.Is(err, machine.ErrOtherEndpoint) {
-			runner.other, err = err, fmt.Errorf("%w: %w", objects.ErrEpoch, err)
+			runner.other = err
+			err = fmt.Errorf("%w: %w", objects.ErrEpoch, err)
 		}
 		if errors.Is(err, machine.ErrMoved) {
 			if !e.moved.Swap(true) {
@@ -141,7 +143,8 @@ func newEndpointRunner(m *machine.Machine, p *ports, reg prometheus.Registerer, 
 func (runner *endpointRunner) reload(m *machine.Machine) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
-	if runner.fault = runner.use(m); runner.fault != nil {
+	runner.fault = runner.use(m)
+	if runner.fault != nil {
 		runner.log.Error("the settings of the S3 endpoint have a fault; backups continue", zap.Error(runner.fault))
 	}
 }
@@ -287,7 +290,8 @@ func (runner *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 		if all == nil {
 			return nil
 		}
-		l, s := all[0], serve.Server{Handler: e.Endpoint, Drain: endpointDrain}
+		l := all[0]
+		s := serve.Server{Handler: e.Endpoint, Drain: endpointDrain}
 		runner.log.Info("S3 endpoint", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
 		if e.cert.Load() != nil {
 			get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return e.cert.Load(), nil }

@@ -53,7 +53,8 @@ func addLogin(ctx context.Context, args []string) error {
 		return err
 	}
 	for range 5 { // launchd refuses until it has removed the old agent
-		if err = command(ctx, "launchctl", "bootstrap", domain(), agentFile()); err == nil {
+		err = command(ctx, "launchctl", "bootstrap", domain(), agentFile())
+		if err == nil {
 			break
 		}
 		time.Sleep(time.Second)

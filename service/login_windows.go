@@ -79,9 +79,11 @@ func Outdated() bool {
 }
 
 func executable() (path string, info fs.FileInfo, err error) {
-	if path, err = os.Executable(); err == nil {
-		info, err = os.Stat(path)
+	path, err = os.Executable()
+	if err != nil {
+		return path, nil, err
 	}
+	info, err = os.Stat(path)
 	return path, info, err
 }
 
@@ -99,7 +101,8 @@ func install() error {
 		return err
 	}
 
-	to, dir := installed(), filepath.Dir(installed())
+	to := installed()
+	dir := filepath.Dir(installed())
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}

@@ -31,7 +31,8 @@ func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error
 			return nil
 		case <-hup:
 		case <-time.After(interval):
-			before, m := state, s.Machine()
+			before := state
+			m := s.Machine()
 			state = stateOf(m.File) + otherState(m)
 			if state == s.seen.Load() || state != before { // an editor may still write, so two checks must agree
 				continue
@@ -74,7 +75,8 @@ func (s *service) ReloadSettings() daemon.Configured {
 	s.seen.Store(state + otherState(m))
 	s.s3.reload(m) // also after a mistake in the file, because the certificate may be new
 	s.mu.Lock()
-	s.machine, s.mistake = m, err
+	s.machine = m
+	s.mistake = err
 	s.mu.Unlock()
 	if err != nil {
 		m.Log.Error("configuration was not reloaded", zap.Error(err))
@@ -96,7 +98,8 @@ func (s *service) reload() (restart []string, err error) {
 	}
 	keep := func(name string, value *string, old string) {
 		if *value != old {
-			*value, restart = old, append(restart, name)
+			*value = old
+			restart = append(restart, name)
 		}
 	}
 	keep("state_dir", &next.StateDir, m.Settings.StateDir)
@@ -109,7 +112,8 @@ func (s *service) reload() (restart []string, err error) {
 		return nil, err
 	}
 	// Also without a change in next, because a file with an access key may be new.
-	if m, err = m.With(next); err == nil {
+	m, err = m.With(next)
+	if err == nil {
 		s.Use(m)
 	}
 	return restart, err

@@ -105,7 +105,8 @@ func open(file string) (*service, error) {
 
 // run starts all parts, and waits until ctx is done and they have stopped.
 func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
-	m, c := s.machine, s.machine.Settings
+	m := s.machine
+	c := s.machine.Settings
 	unlock, err := flock.TryLock(filepath.Join(c.StateDir, "daemon.lock"))
 	if errors.Is(err, flock.ErrLocked) {
 		err = errRunning
@@ -132,7 +133,10 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	control := serve.Server{Handler: http.HandlerFunc(s.control), Drain: controlDrain}
 	// Ends after the daemon, so that clients get its last events.
 	answering, hangUp := context.WithCancel(context.Background())
-	group.Go(func() error { defer hangUp(); return s.Wait() })
+	group.Go(func() error {
+		defer hangUp()
+		return s.Wait()
+	})
 	group.Go(func() error { return control.Run(answering, socket) })
 	group.Go(func() error { return s.s3.run(ctx) })
 	group.Go(func() error { return s.servePage(ctx) })

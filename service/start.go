@@ -72,8 +72,8 @@ func startUnit(ctx context.Context) error {
 		ctx.Err() == nil; {
 		time.Sleep(100 * time.Millisecond)
 	}
-	turnOn := "Lingering is off, and polkit is missing or does not let you turn it on. Type: sudo loginctl enable-linger " +
-		human.ShellWord(me.Username)
+	turnOn := "Lingering is off, and polkit is missing or does not let you turn it on. " +
+		"Type: sudo loginctl enable-linger " + human.ShellWord(me.Username)
 	switch err := systemctl(ctx, "enable"); {
 	case err != nil && !lingers:
 		return errhint.With(fmt.Errorf("the service did not start: %w", err), turnOn+"\nThen: coffer service start")

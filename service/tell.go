@@ -23,7 +23,8 @@ func tell(ctx context.Context, file string, p daemon.Problem) error {
 	all := notify.Send(ctx, config.LoadNotify(file), notify.Notice{Change: notify.Began, Problems: []daemon.Problem{p}})
 	var errs []error
 	if len(all) == 0 {
-		errs = append(errs, fmt.Errorf("nobody was notified that the service has failed: [notify] in %s names no receiver, and there is no desktop", file))
+		errs = append(errs, fmt.Errorf("nobody was notified that the service has failed: "+
+			"[notify] in %s names no receiver, and there is no desktop", file))
 	}
 	for _, d := range all {
 		if d.Error != "" {
@@ -36,12 +37,14 @@ func tell(ctx context.Context, file string, p daemon.Problem) error {
 // failure returns the problem that tell reports.
 func failure() daemon.Problem {
 	p := daemon.Problem{ID: "failed", Kind: "failed", Since: time.Now()}
-	p.Text, p.Hint = "The backup service has failed, so nothing is backed up.", "See why: systemctl --user status coffer"
+	p.Text = "The backup service has failed, so nothing is backed up."
+	p.Hint = "See why: systemctl --user status coffer"
 	if os.Geteuid() == 0 {
 		p.Hint = "See why: systemctl status coffer"
 	}
 	if os.Getenv("MONITOR_EXIT_STATUS") == strconv.Itoa(exitRunning) { // systemd sets it since version 251
-		p.Text, p.Hint = "A second backup service did not start. The first one continues.", "Stop one of them."
+		p.Text = "A second backup service did not start. The first one continues."
+		p.Hint = "Stop one of them."
 	}
 	p.General = p.Text
 	return p

@@ -113,7 +113,8 @@ func startCoffer(m *testuser.Machine, server *testminio.Server) *target {
 func startRclone(m *testuser.Machine, server *testminio.Server) *target {
 	program, address := testuser.Program(m.T, "rclone"), testuser.FreeAddress(m.T)
 	m.Write("rclone.conf", fmt.Sprintf(
-		"[minio]\ntype = s3\nprovider = Minio\nenv_auth = true\nendpoint = %s\n\n[crypt]\ntype = crypt\nremote = minio:rclone\npassword = %s",
+		"[minio]\ntype = s3\nprovider = Minio\nenv_auth = true\nendpoint = %s\n\n[crypt]\ntype = crypt\n"+
+			"remote = minio:rclone\npassword = %s",
 		server.Endpoint, m.Must(program, "obscure", "bench")))
 	p := m.Start(program, "--config", "rclone.conf", "serve", "s3", "crypt:", "--addr", address, "--auth-key",
 		"bench,benchsecret")

@@ -43,7 +43,10 @@ func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, serv
 	defer cancel()
 	places := []string{dir}
 	inPlaces := func(p string) bool {
-		return slices.ContainsFunc(places, func(place string) bool { _, in := config.Within(place, p); return in })
+		return slices.ContainsFunc(places, func(place string) bool {
+			_, in := config.Within(place, p)
+			return in
+		})
 	}
 	containers, err := Containers(ctx)
 	for _, c := range containers {
@@ -85,7 +88,10 @@ func hasDump(u *config.User, dir string) bool {
 func Undumped(ctx context.Context, u *config.User) []Server {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
-	all := Find(ctx, func(p string) bool { f := copier(u, p); return f != nil && f.Before == "" && !hasDump(u, p) })
+	all := Find(ctx, func(p string) bool {
+		f := copier(u, p)
+		return f != nil && f.Before == "" && !hasDump(u, p)
+	})
 	return slices.DeleteFunc(all, func(s Server) bool { return s.Err != nil })
 }
 

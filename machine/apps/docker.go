@@ -25,8 +25,9 @@ func Containers(ctx context.Context) (all []Container, err error) {
 	if err != nil || out == "" {
 		return nil, err
 	}
-	if out, err = output(ctx, "", nil,
-		append([]string{"docker", "container", "inspect"}, strings.Fields(out)...)...); err == nil {
+	inspect := append([]string{"docker", "container", "inspect"}, strings.Fields(out)...)
+	out, err = output(ctx, "", nil, inspect...)
+	if err == nil {
 		err = json.Unmarshal([]byte(out), &all)
 	}
 	for i := range all {
@@ -47,8 +48,9 @@ var system = regexp.MustCompile(`^/((dev|etc|proc|run|sys)(/|$)|$)`)
 func (c *Container) Folders() (all []string) {
 	for _, m := range c.Mounts {
 		dir, _ := filepath.EvalSymlinks(m.Source)
-		if info, err := os.Stat(dir); m.RW && filepath.IsAbs(dir) && err == nil && info.IsDir() &&
-			!system.MatchString(dir) {
+		info, err := os.Stat(dir)
+		isFolder := err == nil && info.IsDir()
+		if m.RW && filepath.IsAbs(dir) && isFolder && !system.MatchString(dir) {
 			all = append(all, m.Source)
 		}
 	}

@@ -36,7 +36,8 @@ func (s Server) Rehearse(ctx context.Context, dump io.Reader, size int64) (table
 			return 0, err
 		}
 	}
-	user, args := s.runAs, []string{"sh", "-c", tryAny + s.try, "sh", strconv.FormatInt(3*size/1024, 10), preload}
+	user := s.runAs
+	args := []string{"sh", "-c", tryAny + s.try, "sh", strconv.FormatInt(3*size/1024, 10), preload}
 	if s.Container != "" {
 		image, err := output(ctx, user, nil, "docker", "container", "inspect", "--format", "{{.Image}}", s.Container)
 		if err != nil {

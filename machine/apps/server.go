@@ -77,7 +77,8 @@ func (s Server) Dump() config.Folder {
 
 // Of is the reverse of [Server.Dump]. ok is false for all other settings.
 func Of(f config.Folder) (s Server, ok bool) {
-	s.Dir, s.runAs = strings.TrimSuffix(f.Path, ".sql"), f.User
+	s.Dir = strings.TrimSuffix(f.Path, ".sql")
+	s.runAs = f.User
 	if len(f.Command) > 3 {
 		s.Container = f.Command[3]
 	}
@@ -189,7 +190,8 @@ func reach(ctx context.Context, process string, ways []Server) (first Server) {
 					" PGREQUIREPEER=" + human.ShellWord(s.runAs) + " "
 			}
 			var dir string
-			if dir, s.Err = s.query(ctx, s.where); s.Err == nil && same(process+"/root/"+dir, s.Dir) {
+			dir, s.Err = s.query(ctx, s.where)
+			if s.Err == nil && same(process+"/root/"+dir, s.Dir) {
 				return s
 			} else if s.Err == nil {
 				s.Err = errors.New("another server answers in its place")

@@ -64,7 +64,8 @@ func Deleted(t *machine.Target) []machine.Finding {
 	var noticed time.Time
 	for _, memory := range t.Memories() {
 		if more, at := memory.Deleted(); len(more) > 0 {
-			ids, noticed = append(ids, more...), at
+			ids = append(ids, more...)
+			noticed = at
 		}
 	}
 	if len(ids) == 0 {
@@ -132,7 +133,8 @@ func (f *findings) secrets() {
 			continue // not every machine has all of these files
 		}
 
-		mask, mode := fs.FileMode(0o077), "600"
+		mask := fs.FileMode(0o077)
+		mode := "600"
 		switch {
 		case err != nil:
 			bad++
@@ -171,13 +173,15 @@ func (f *findings) room() {
 
 // Keys says what remains to be done about keys. It sends no request to a target.
 func Keys(m *machine.Machine) []machine.Finding {
-	f, ring := &findings{Machine: m}, m.Ring.State()
+	f := &findings{Machine: m}
+	ring := m.Ring.State()
 	if len(ring.Next) > 0 {
 		f.Warn("next key", "To finish: coffer recover. To keep the old key: coffer key replace",
 			"the new key is not in use yet, so the old one still opens new backups")
 	}
 	if n := ring.Newer; ring.Outdated() {
-		f.Warn("newer key", "Enter it here, too: coffer recover. If you did not replace it, someone else has your key: coffer key replace",
+		f.Warn("newer key", "Enter it here, too: coffer recover. "+
+			"If you did not replace it, someone else has your key: coffer key replace",
 			"your backups have a new key since %s, from %q", human.When(n.Since, time.Now()), n.Host)
 	}
 	for _, t := range m.Targets() {
@@ -188,7 +192,9 @@ func Keys(m *machine.Machine) []machine.Finding {
 		switch {
 		case t.HasNewestKey():
 		case t.State().NoRoom:
-			f.Warn("old key", "Use a larger disk. Or, when another target is complete, erase this one and add it again.", "%q has no room for backups with the new key, and keeps the old one", t.Name)
+			f.Warn("old key",
+				"Use a larger disk. Or, when another target is complete, erase this one and add it again.",
+				"%q has no room for backups with the new key, and keeps the old one", t.Name)
 		case t.State().Using == seal.ID{}:
 			f.Warn("old key", do, "%q may still have the old key, because this machine has made no backup there yet",
 				t.Name)

@@ -32,7 +32,8 @@ func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 		return nil, f.Findings
 	}
 	if p := r.Password; p != nil {
-		if err = m.RefreshCard(ctx, p.Card, patience); errors.As(err, new(*client.Unreachable)) {
+		err = m.RefreshCard(ctx, p.Card, patience)
+		if errors.As(err, new(*client.Unreachable)) {
 			err = nil
 		}
 		f.password(r, patience)
@@ -133,7 +134,8 @@ func (f *vaultFindings) passwordGuesses(r *client.Report) {
 		if len(disks) > 0 {
 			fix = "The card is on " + human.And(disks) + ". Who can read it there? " + fix
 		}
-		f.Fail("vault", errors.New("somebody has used up all ten tries, so your password does not work. Find out how he gets your card"), fix)
+		f.Fail("vault", errors.New("somebody has used up all ten tries, so your password does not work. "+
+			"Find out how he gets your card"), fix)
 	case p.NewCard:
 		f.Warn("vault", "Your password stays the same. Print the card: coffer key print",
 			"somebody has used up all ten tries. You have a new card, and the old one opens nothing")
@@ -213,10 +215,12 @@ func (f *vaultFindings) mayBeAway(r *client.Report) bool {
 // servers reports only what each server says about itself, and whether it answers.
 func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 	for _, o := range r.Friends {
-		whose, call := o.Name+"'s server", "Call "+o.Name+"."
+		whose := o.Name + "'s server"
+		call := "Call " + o.Name + "."
 		mine := r.IsMember && o.Name == r.Name
 		if mine {
-			whose, call = "your server", "Look at it: sudo coffer-vault status"
+			whose = "your server"
+			call = "Look at it: sudo coffer-vault status"
 		}
 		switch silent, p := time.Since(o.Silent), r.Password; {
 		case !o.Silent.IsZero() && silent < patience:
@@ -251,7 +255,8 @@ func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 		case o.Unconnected:
 			f.Warn("vault", call, "%s is not connected to the others, so it allows only one try an hour", whose)
 		case p != nil && !o.Key && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
-			f.Warn("vault", "This is normal for a new server: coffer renews your password within a day. If the warning stays:\n"+call, "%s says that it has no part of your password", whose)
+			f.Warn("vault", "This is normal for a new server: coffer renews your password within a day. "+
+				"If the warning stays:\n"+call, "%s says that it has no part of your password", whose)
 		}
 	}
 }
@@ -260,7 +265,9 @@ func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 func (f *vaultFindings) votes(r *client.Report) {
 	for _, o := range r.Removals {
 		if o.By == r.Name {
-			f.OK("vault", "you have voted to remove %s. This takes %d of the %d friends. If you invite %[1]s again, your vote ends with the next change of the friends", o.Name, len(r.Friends)/2+1, len(r.Friends))
+			f.OK("vault", "you have voted to remove %s. This takes %d of the %d friends. "+
+				"If you invite %[1]s again, your vote ends with the next change of the friends",
+				o.Name, len(r.Friends)/2+1, len(r.Friends))
 			continue
 		}
 		f.Warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By,

@@ -267,8 +267,8 @@ func (h *History) lossGap(n loss.Notice, o RestoreOptions) report.Gap {
 	return g
 }
 
-// recordRestored records which sources of an earlier machine a restore has put back completely. Files of them that are missing
-// later were deleted here.
+// recordRestored records which sources of an earlier machine a restore has put back completely. Files of them that are
+// missing later were deleted here.
 func (h *History) recordRestored(parts []Part, o RestoreOptions, done Restored) {
 	if o.To != "" || len(done.Failed) > 0 || h.from.Host != "" || h.Target.Machine.Visit != nil {
 		return

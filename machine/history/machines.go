@@ -35,7 +35,8 @@ func (h *History) Machines() (found []*History) {
 	})
 	own := h.Own()
 	for _, h := range found {
-		h.Name, h.OldKey = h.Host, age(h) > 0
+		h.Name = h.Host
+		h.OldKey = age(h) > 0
 		if len(called(found, h.Host)) > 1 && !slices.Contains(own, h.newest()) {
 			h.Name = h.longName()
 		}
@@ -69,7 +70,8 @@ func (h *History) Newest() (files, bytes int64, last time.Time) {
 			continue
 		}
 		seen[s.Source] = true
-		files, bytes = files+s.Stats.Files, bytes+s.Stats.Bytes
+		files += s.Stats.Files
+		bytes += s.Stats.Bytes
 		if s.Time.After(last) {
 			last = s.Time
 		}

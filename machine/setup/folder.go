@@ -41,7 +41,8 @@ func NewFolder(path string) (config.Folder, error) {
 // systemJunk is excluded from the backup of a whole machine: virtual file systems, temporary files,
 // caches, swap and other disks.
 var systemJunk = []string{
-	"/dev/", "/proc/", "/sys/", "/run/", "/tmp/", "/var/tmp/", "/var/cache/", "/var/lib/docker/overlay2/", "/media/", "/mnt/",
+	"/dev/", "/proc/", "/sys/", "/run/", "/tmp/", "/var/tmp/", "/var/cache/", "/var/lib/docker/overlay2/",
+	"/media/", "/mnt/",
 	"/swapfile", "/swap.img", "/lost+found/", ".cache/", "Trash/",
 }
 
@@ -80,7 +81,8 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 	}
 
 	for _, s := range servers {
-		dump, err := s.Dump(), s.Err
+		dump := s.Dump()
+		err := s.Err
 		dump.Schedule = folder.Schedule
 		if len(folder.Schedule)+len(u.Schedule) == 0 {
 			dump.Schedule = []string{"03:00"}

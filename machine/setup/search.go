@@ -73,7 +73,8 @@ func (r *Recovery) openOriginals(ctx context.Context) (found []*history.History)
 		if p.err != nil || p.all != nil {
 			continue
 		}
-		if p.err = p.connect(ctx, r.file, true); p.err == nil {
+		p.err = p.connect(ctx, r.file, true)
+		if p.err == nil {
 			p.err = r.unlock(ctx, p)
 		}
 		r.gather(ctx, p)

@@ -10,10 +10,10 @@ var homeJunk = []string{"/AppData/Local/Temp/", "/AppData/Local/coffer/", "/AppD
 // readable returns an error if this user cannot read path.
 func readable(path string) error {
 	f, err := os.Open(path)
-	if err == nil {
-		err = f.Close()
+	if err != nil {
+		return err
 	}
-	return err
+	return f.Close()
 }
 
 // writable returns an error if this user cannot write to path.

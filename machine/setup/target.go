@@ -114,7 +114,8 @@ func similar(path string) string {
 		if dir == "/" {
 			return ""
 		}
-		if dir = similar(dir); dir == "" {
+		dir = similar(dir)
+		if dir == "" {
 			return ""
 		}
 		if at := filepath.Join(dir, name); disk.Exists(at) {
