@@ -63,10 +63,12 @@ type endpoint struct {
 func (runner *endpointRunner) problems() (all []daemon.Problem) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
+
 	add := func(kind, general string, detail any, do string) {
 		all = append(all, daemon.Problem{Kind: kind, Text: human.Sentence(fmt.Sprint(general, ": ", detail)),
 			General: general, Hint: do})
 	}
+
 	if runner.fault != nil {
 		add("endpoint", "the S3 endpoint does not work: its settings have a fault", runner.fault, "coffer config edit")
 	} else if runner.now != nil && runner.other != nil {
@@ -79,6 +81,7 @@ func (runner *endpointRunner) problems() (all []daemon.Problem) {
 	if runner.now == nil {
 		return all
 	}
+
 	damage := runner.now.Damage()
 	if lost := damage.Lost; len(lost) > 0 {
 		first := fmt.Sprintf("%q", lost[0])

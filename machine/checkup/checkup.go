@@ -80,6 +80,7 @@ func Deleted(t *machine.Target) []machine.Finding {
 func (f *findings) target(ctx context.Context, t *machine.Target) {
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
+
 	var skew time.Duration
 	var err error
 	done := make(chan struct{})
@@ -93,6 +94,7 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 		f.Warn("target", "check its connection", "%q does not answer", t.Name)
 		return
 	}
+
 	switch {
 	case errors.Is(err, context.DeadlineExceeded) && t.Kind() == "folder":
 		f.Warn("target", "check its connection", "%q does not answer", t.Name)
@@ -184,6 +186,7 @@ func Keys(m *machine.Machine) []machine.Finding {
 			"If you did not replace it, someone else has your key: coffer key replace",
 			"your backups have a new key since %s, from %q", human.When(n.Since, time.Now()), n.Host)
 	}
+
 	for _, t := range m.Targets() {
 		do := "It gets the new key with its next complete backup. If none is running: coffer backup"
 		if t.Unplugged() {
@@ -202,6 +205,7 @@ func Keys(m *machine.Machine) []machine.Finding {
 			f.Warn("old key", do, "%q still has the old key, which also opens its new backups", t.Name)
 		}
 	}
+
 	if t, err := m.EndpointTarget(); err == nil && m.Settings.S3.Listen != "" && t.EndpointHasOldKey() {
 		f.Warn("endpoint key", "Encrypt its objects with the new key: coffer s3 move",
 			"the S3 endpoint still has the old key, which also opens its new objects")

@@ -25,7 +25,9 @@ func (h *History) Machines() (found []*History) {
 		}
 		found = append(found, h)
 	}
-	age := func(x *History) int { // of its newest key, because a thief with an old key can invent a machine
+
+	// A machine has the age of its newest key, because a thief with an old key can invent a machine.
+	age := func(x *History) int {
 		return h.repoOf[slices.MinFunc(x.Backups, func(a, b *snapshot.Snapshot) int {
 			return h.repoOf[a].Age - h.repoOf[b].Age
 		})].Age
@@ -33,6 +35,7 @@ func (h *History) Machines() (found []*History) {
 	slices.SortStableFunc(found, func(a, b *History) int {
 		return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time))
 	})
+
 	own := h.Own()
 	for _, h := range found {
 		h.Name = h.Host
