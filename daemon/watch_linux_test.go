@@ -396,7 +396,11 @@ func TestWatchQuota(t *testing.T) {
 	if st := w.state(); st.Mode != "limited" || st.Directories != 30 {
 		t.Errorf("got %+v", st)
 	}
-	w.daemon.current.Store(&parts{machine: w.daemon.Machine(), jobs: []*job{w.job}, folders: []*folder{w.folder, {watch: WatchStatus{Directories: 20}}}})
+	w.daemon.current.Store(&parts{
+		machine: w.daemon.Machine(),
+		jobs:    []*job{w.job},
+		folders: []*folder{w.folder, {watch: WatchStatus{Directories: 20}}},
+	})
 	w.w.sync()
 	if st := w.state(); st.Mode != "limited" || st.Directories != 10 {
 		t.Errorf("next to another folder: %+v", st)
