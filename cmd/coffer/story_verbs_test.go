@@ -976,6 +976,7 @@ func (w *world) takeOver(flags ...string) bool {
 	w.forked = w.forked || (w.retired != nil && w.anyDrive((*drive).inDrawer))
 	w.partlyRecovered = w.partlyRecovered || w.anyDrive((*drive).inDrawer) || slices.Contains(flags, "--no-files")
 	w.retired = w.pc
+	w.retiredHasCard = !w.cardAway
 	w.pc = p
 	w.picsAway = false
 	w.cardAway = false
@@ -1015,7 +1016,7 @@ func (w *world) startRetired(int) {
 
 	w.twin = true
 	w.sitAt(w.retired)
-	w.mountCard(w.retired, true)
+	w.mountCard(w.retired, w.retiredHasCard)
 	w.coffer("backup")
 	w.coffer("forget", "--now")
 	w.mountCard(w.pc, w.mounted(card))

@@ -57,6 +57,7 @@ type world struct {
 	album   string   // the folder of the photos that accidents hit
 
 	picsAway, cardAway bool // they are empty mount points
+	retiredHasCard     bool // the card was mounted when the retired machine was replaced
 	dumpFails          bool
 	serviceWanted      bool      // the service runs between the steps
 	stopService        func()    // does nothing if the service does not run
