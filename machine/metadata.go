@@ -61,14 +61,14 @@ func (m *Machine) KeepMetadata(ctx context.Context) error {
 	return errors.Join(unreadable, m.saveOwnTargets(present))
 }
 
-// ClaimMetadata records that targets belong or belonged to m. [KeepMetadata] removes them from the metadata if the
-// settings lack them.
+// ClaimMetadata records that targets belong or belonged to m. [Machine.KeepMetadata] removes them from the metadata if
+// the settings lack them.
 func (m *Machine) ClaimMetadata(targets []config.Target) error {
 	_, err := m.claimMetadata(targets)
 	return err
 }
 
-// claimMetadata is like [Claim], and returns all addresses that belong to m.
+// claimMetadata is like [Machine.ClaimMetadata], and returns all addresses that belong to m.
 func (m *Machine) claimMetadata(targets []config.Target) ([]keyring.MetadataTarget, error) {
 	file := filepath.Join(m.Settings.StateDir, ownTargetsFile)
 	var own []keyring.MetadataTarget

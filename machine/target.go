@@ -44,7 +44,7 @@ type Target struct {
 
 	mu      sync.Mutex // never held during a request; protects repos and staging
 	repos   map[seal.ID]*backup.Repo
-	staging upstream.ObjectBackend // nil until ObjectStore needs it
+	staging upstream.ObjectBackend // nil until ObjectBackend needs it
 }
 
 func (m *Machine) newTarget(c config.Target) (*Target, error) {
