@@ -12,8 +12,8 @@ GOFLAGS_BUILD := -trimpath -ldflags '-s -w'
 # Debian packages that the demo and the tests need besides Go and gcc
 DEMO_PACKAGES := softhsm2
 TEST_PACKAGES := softhsm2 acl attr bindfs btrfs-progs busybox-static curl dbus-daemon e2fsprogs exfat-fuse exfatprogs \
-  fuse3 iproute2 libnss3-tools mandoc mergerfs openssh-server poppler-utils procps python3 rclone sqlite3 swtpm \
-  zbar-tools
+  fuse3 iproute2 libnss3-tools mandoc mergerfs openssh-client openssh-server poppler-utils procps python3 rclone \
+  sqlite3 swtpm zbar-tools
 HEAVY_PACKAGES := awscli chromium crun desktop-file-utils docker.io firefox-esr fish iptables \
   libavcodec59 libglib2.0-bin mariadb-server podman polkitd postgresql prometheus python3-boto3 rpm s3cmd s3fs \
   systemd udisks2 wine wine64 zsh

@@ -15,6 +15,7 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
+	"coffer/test/need"
 	"coffer/upstream"
 	"coffer/upstream/open"
 )
@@ -22,6 +23,7 @@ import (
 // TestCloudDriveWaits: a cloud drive may list new backups late, so nothing is deleted there at once, however
 // the target was opened.
 func TestCloudDriveWaits(t *testing.T) {
+	need.Programs(t, "/usr/bin/rclone")
 	t.Setenv("RCLONE_CONFIG_DRIVE_TYPE", "local")
 	c, err := open.FromConfig(config.Target{URL: "rclone:drive:" + t.TempDir()}, nil)
 	must(t, err)

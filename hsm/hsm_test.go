@@ -312,6 +312,7 @@ func TestFault(t *testing.T) {
 }
 
 func TestConfigRefused(t *testing.T) {
+	need.SoftHSM(t)
 	for name, change := range map[string]func(*Config){
 		"no module":      func(c *Config) { c.Module = "" },
 		"no label":       func(c *Config) { c.TokenLabel = "" },

@@ -37,7 +37,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// The tests run as root, so the page must refuse this flow.
+	// If the tests run as root, the page must refuse this flow.
 	flows := func(string) []ask.Offer { return []ask.Offer{{Command: "target add"}} }
 	testuser.Main(m, "cofferd", func() { os.Exit(Main(os.Args[1:], flows)) })
 }

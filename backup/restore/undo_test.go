@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/tree"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testmount"
 	"coffer/test/testuser"
@@ -112,6 +113,7 @@ func TestUndoKeepsNewSymlink(t *testing.T) {
 
 // Incomplete files have mode 0200. A restore does not mistake a user's file with this mode for an incomplete file.
 func TestWriteOnlyFileIsKept(t *testing.T) {
+	need.Root(t)
 	f := newFixture(t)
 	f.write(map[string]string{"drop": "saved", "second": "saved"})
 	f.backup()

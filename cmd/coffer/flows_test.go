@@ -1151,6 +1151,8 @@ func TestForgetNamesOtherTargets(t *testing.T) {
 
 // Mount creates its folder, and shows each backup there.
 func TestMount(t *testing.T) {
+	need.FUSE(t)
+	need.Programs(t, "fusermount3")
 	p, dir := ready(t), filepath.Join(t.TempDir(), "new")
 	for _, script := range []string{"echo one >a; ln a hard; ln -s a soft; truncate -s 9M sparse", "echo two >a"} {
 		testuser.Shell(t, p.home, "mkdir -p files; cd files; "+script)

@@ -17,6 +17,7 @@ import (
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/test/need"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
 )
@@ -209,6 +210,7 @@ func TestReplaceKeyOnSmallDisk(t *testing.T) {
 
 // A new key works on a bucket, and on a cloud drive, where folders must exist before the first write.
 func TestReplaceKeyRemotely(t *testing.T) {
+	need.Programs(t, "/usr/bin/rclone")
 	minio := testminio.Start(t)
 	env := []string{"AWS_ACCESS_KEY_ID=" + minio.Access, "AWS_SECRET_ACCESS_KEY=" + minio.Secret, "RCLONE_CONFIG_DRIVE_TYPE=local"}
 	for _, target := range []string{minio.Endpoint + "/replace", "rclone:drive:" + t.TempDir()} {

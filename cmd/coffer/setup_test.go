@@ -236,6 +236,7 @@ func TestRecoveryWithoutSystemd(t *testing.T) {
 
 // Each target that cannot work is refused before the sheet, at the question that has named it.
 func TestSetupTestsTargetFirst(t *testing.T) {
+	need.Mounts(t)
 	p := newPerson(t)
 	started := p.path("started")
 	readOnly := t.TempDir()

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"coffer/keyring"
+	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
@@ -200,6 +201,8 @@ func TestVisitWithReplacedKey(t *testing.T) {
 }
 
 func TestVisitMount(t *testing.T) {
+	need.FUSE(t)
+	need.Programs(t, "fusermount3")
 	old, p, dir := ready(t), newVisitor(t), t.TempDir()
 	old.saves("dear")
 	s := p.types("mount", dir, "--target", old.path("target"), "--paper-key", old.home+".key")

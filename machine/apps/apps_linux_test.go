@@ -63,6 +63,7 @@ func TestDumpLeavesOutOnlyItsServer(t *testing.T) {
 
 // The commands of another user cannot reach root's terminal.
 func TestCommandHasOwnSession(t *testing.T) {
+	need.Root(t)
 	t.Setenv("INVOCATION_ID", "")
 	own, _ := unix.Getsid(0)
 	if got, err := output(t.Context(), "nobody", nil, "cat", "/proc/self/stat"); err != nil || strings.Fields(got)[5] == strconv.Itoa(own) {

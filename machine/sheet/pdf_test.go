@@ -139,6 +139,7 @@ func output(t *testing.T, name string, args ...string) string {
 
 // Each sheet fits A4 and US Letter without scaling.
 func TestSheetsFitBothPapers(t *testing.T) {
+	need.Programs(t, "pdftotext")
 	const widthOfA4, heightOfLetter = 595.28, 792 // points
 
 	key, err := usualSheet().KeyPDF(seal.NewKey())

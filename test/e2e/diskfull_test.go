@@ -26,7 +26,7 @@ echo "status $status"
 if [ "$status" != 0 ]; then grep -q '"up" is full, so ~/src is not backed up there.$' message; fi
 coffer restore "$PWD/src" --to earlier || [ "$status" = 0 ]
 rm "$FULL/filler"
-mount -o remount,size=200m "$FULL"
+mount --options-mode ignore -o remount,size=200m "$FULL"
 coffer backup
 coffer check
 coffer restore "$PWD/src" --to out

@@ -8,12 +8,14 @@ import (
 
 	"github.com/minio/minio-go/v7"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
 // TestEndpointFull: the disk of the backend or of the state folder is full. Clients get a clear error,
 // reads continue, and writes succeed when there is room again.
 func TestEndpointFull(t *testing.T) {
+	need.Mounts(t)
 	t.Parallel()
 	for where, folder := range map[string]string{"storage": "up", "state": ".local/state/coffer"} {
 		t.Run(where, func(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/minio/minio-go/v7"
 
 	"coffer/internal/config"
+	"coffer/test/need"
 	"coffer/test/testssh"
 	"coffer/test/testuser"
 )
@@ -282,6 +283,7 @@ func TestNewTargetDiesAfterMove(t *testing.T) {
 
 // A move does not begin if its copies would fill the target, because backups and programs could no longer write there.
 func TestMoveWithoutRoom(t *testing.T) {
+	need.Mounts(t)
 	t.Parallel()
 	m := newMachine(t)
 	m.Must("mount", "--mkdir", "-t", "tmpfs", "-o", "size=24m", "tmpfs", m.Path("disk"))

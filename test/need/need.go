@@ -49,6 +49,7 @@ var light = map[string]string{
 	"python3":          "python3",
 	"softhsm2-util":    "softhsm2",
 	"sqlite3":          "sqlite3",
+	"ssh":              "openssh-client",
 	"swtpm":            "swtpm",
 	"zbarimg":          "zbar-tools",
 	SoftHSMLibrary:     "softhsm2",

@@ -197,6 +197,7 @@ func TestRefusedKey(t *testing.T) {
 // No address makes the service start a program of the sender's choice, or send its own access key away. The test needs
 // rclone and ssh.
 func TestAddressesStartNoProgram(t *testing.T) {
+	need.Programs(t, "/usr/bin/rclone")
 	var signed atomic.Bool
 	thief := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.Header.Get("Authorization"), "of-the-service") {

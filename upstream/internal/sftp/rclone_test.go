@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"coffer/test/backendtest"
+	"coffer/test/need"
 	"coffer/test/testrclone"
 	"coffer/test/testssh"
 	"coffer/test/testuser"
@@ -63,6 +64,7 @@ func TestRcloneWebDAV(t *testing.T) {
 // A machine sees the changes of another machine after some seconds. Meanwhile, it gets an old or a new answer, but it
 // never takes an object for damaged, and no request fails.
 func TestTwoMachines(t *testing.T) {
+	need.Programs(t, "/usr/bin/rclone")
 	dir := t.TempDir()
 	one := create(t, "disk:"+dir)
 	for _, name := range []string{"replaced", "shortened", "deleted", "deleted twice"} {

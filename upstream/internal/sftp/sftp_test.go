@@ -199,6 +199,7 @@ func TestLogin(t *testing.T) {
 
 // A login ends with its context, even if the server says nothing.
 func TestSilentServer(t *testing.T) {
+	need.Programs(t, "ssh")
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
