@@ -245,6 +245,7 @@ func TestOrdinaryUser(t *testing.T) {
 		f.write("foreign", nil)
 		must(t, os.Chmod(filepath.Join(f.src, "secret"), 0))
 		must(t, os.Chmod(filepath.Join(f.src, "closed"), 0))
+		defer func() { must(t, os.Chmod(filepath.Join(f.src, "closed"), 0o700)) }()
 		f.settle()
 	}
 	s, rep := f.backup()
