@@ -66,6 +66,8 @@ func (r *run) checkpoints() (end func()) {
 
 	quit := make(chan struct{})
 	var work sync.WaitGroup
+
+	// loop calls save regularly. When stop is closed, it publishes a last checkpoint and ends the run.
 	loop := func(every time.Duration, stop <-chan struct{}, save func() error) {
 		tick := time.NewTicker(every)
 		defer tick.Stop()
@@ -123,7 +125,7 @@ func (r *run) noteChanges() {
 	}
 }
 
-// checkpoint publishes what the run has stored so far.
+// checkpoint publishes what the run has stored so far, with the current state of all paths that changed since it began.
 func (r *run) checkpoint() error {
 	changes := &r.changes
 	changes.Lock()
@@ -227,6 +229,7 @@ func (r *run) refresh(ctx context.Context, res *Result, paths []string) error {
 		return nil
 	}
 
+	// A nested run scans only these paths, on top of res. It has no checkpoints, progress or cache of its own.
 	options := *r.options
 	options.outer = r
 	options.Touched = paths
@@ -305,6 +308,8 @@ func (r *run) draft() (*Result, error) {
 }
 
 // storeHalfRead stores lists of the chunks of the files that are being read. The caller has locked the gate.
+//
+// The checkpoint names these lists in Result.Beside.
 func (r *run) storeHalfRead() ([]chunk.ID, error) {
 	var all []chunk.ID
 	for _, reader := range r.readers {

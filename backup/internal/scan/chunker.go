@@ -72,6 +72,7 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 	var rest []byte // the part of the window that is not cut yet
 	ended := false
 	for {
+		// Refill the window, so that it contains the largest possible chunk, or the rest of src.
 		if !ended && len(rest) < c.cutter.Params().Max {
 			at := copy(c.window, rest)
 			n, err := fill(src, c.window[at:])
@@ -92,6 +93,8 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 			file.paged = isPaged(rest)
 		}
 		n := c.nextBorder(rest, file)
+
+		// The pieces of a database and small files share segments.
 		small := file.paged || size <= int64(c.cutter.Params().Min)
 		if err := c.addChunk(rest[:n], small, ids); err != nil {
 			return err
@@ -137,6 +140,7 @@ func (c *chunker) addChunk(data []byte, small bool, ids chunkIDs) error {
 		return c.writer.Submit(job)
 	}
 
+	// Flat data does not compress, so it has a segment of its own kind.
 	kind := 0
 	if flat {
 		kind = 1

@@ -20,12 +20,16 @@ func (r *run) complete(d *dirNode) error {
 	}
 
 	self := d.self()
+
+	// A slot without a Type belongs to a name that is left out or has vanished.
 	d.entries = slices.DeleteFunc(d.entries, func(e tree.Entry) bool { return e.Type == 0 })
 	if err := r.encode(d, self, d.entries); err != nil {
 		return err
 	}
 
 	r.closed(d)
+
+	// Free the lists, because the node itself may stay in memory.
 	d.names = nil
 	d.entries = nil
 	d.busy = nil
@@ -84,6 +88,8 @@ func Totals(entries []tree.Entry) (size int64, count uint64) {
 		if e.Type == tree.Dir || e.Type == tree.File {
 			size += e.Size
 		}
+
+		// The sum has overflowed.
 		if size < 0 {
 			size = math.MaxInt64
 		}
@@ -113,13 +119,15 @@ func newContent(t task) *content {
 // maxBlock limits a block of ids. The first block has one id, because most files have one chunk.
 const maxBlock = 4096
 
-// next implements [chunkIDs].
+// next implements [chunkIDs]. It reserves the place for one more id. The first chunk decides whether the file is noise.
 func (c *content) next(data []byte) *chunk.ID {
 	if len(c.blocks) == 0 {
 		c.noise = tree.IsNoise(data)
 	}
 
 	c.pending.Add(1)
+
+	// A full block cannot grow, because it must not move. So a new and larger block follows it.
 	last := len(c.blocks) - 1
 	if last < 0 || len(c.blocks[last]) == cap(c.blocks[last]) {
 		size := 1
@@ -142,7 +150,8 @@ func (c *content) ids() []chunk.ID {
 	return slices.Concat(c.blocks...)
 }
 
-// ChunkDone is called once for each chunk, and once when the reader is done.
+// ChunkDone is called once for each chunk, and once when the reader is done. The last call completes the file, unless
+// this attempt to read it has failed.
 func (c *content) ChunkDone() error {
 	if c.pending.Add(-1) > 0 || !c.valid {
 		return nil
@@ -158,10 +167,13 @@ func (r *run) fileDone(c *content) error {
 	if err := e.SetContent(c.ids(), r.storeNode); err != nil {
 		return fmt.Errorf("file %q: %w", tree.Join(c.node.path, e.Name), err)
 	}
+
+	// A log has no slot of its own, so it only counts as a child of its directory.
 	if c.log != nil {
 		return c.node.childDone()
 	}
 
+	// Complete the other names of the file that have waited for these ids.
 	if c.link != nil {
 		for _, follower := range c.link.complete(e) {
 			if err := r.copyLink(c.link, follower); err != nil {

@@ -82,6 +82,7 @@ func (in *Intake) extents(e *tree.Entry, body io.Reader, content *knownIDs) erro
 		file.offset = hole.Off + hole.Len
 	}
 
+	// body must end here.
 	extra, err := io.ReadFull(body, make([]byte, 1))
 	if extra > 0 {
 		return fmt.Errorf("%q is longer than its size of %d bytes", e.Name, e.Size)

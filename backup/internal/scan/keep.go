@@ -133,8 +133,8 @@ func (r *run) stored(old *tree.Entry) bool {
 	return err == nil && r.store.HasAll(ids)
 }
 
-// keepDir keeps a directory as in the last backup, because it cannot be read or its disk is not mounted. dir is the
-// directory that is there now, such as an empty mount point.
+// keepDir keeps a directory as in the last backup, because it cannot be read or its disk is not mounted. Its entry in n
+// is e, and its node is child. The directory that is there now is dir, such as an empty mount point.
 func (s *scanner) keepDir(n, child *dirNode, e, old *tree.Entry, dir tree.SourceDir) error {
 	if old == nil || old.Flags&tree.Missing != 0 {
 		e.Flags |= tree.Missing
@@ -142,9 +142,13 @@ func (s *scanner) keepDir(n, child *dirNode, e, old *tree.Entry, dir tree.Source
 	}
 
 	*e = *old
+
+	// Only the highest directory that cannot be read gets the flag.
 	if !n.unreadable {
 		e.Flags |= tree.Changed
 	}
+
+	// The scan still enters the directory. Each entry that it cannot examine there comes from the last backup.
 	child.unreadable = true
 	return s.enter(n, child, dir, old)
 }
@@ -174,6 +178,7 @@ func (s *scanner) namesBefore(n *dirNode, prev *tree.Entry, names []string, err 
 		s.log.Failed(n.path, err)
 	}
 
+	// If no earlier entries can stand in, the directory is missing instead of outdated.
 	wasEmpty := prev != nil && prev.Count == 0
 	if err != nil && len(n.previous) == 0 && !wasEmpty {
 		self.Flags &^= tree.Changed
@@ -190,6 +195,8 @@ func (s *scanner) namesBefore(n *dirNode, prev *tree.Entry, names []string, err 
 // keep takes an entry from the previous snapshot, because the name could not be examined. err says why.
 func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err error) error {
 	child := n.child(slot, name)
+
+	// In an unreadable directory, the error was reported once for all names.
 	if !n.unreadable {
 		s.log.Failed(child.path, err)
 	}

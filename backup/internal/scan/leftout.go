@@ -33,6 +33,7 @@ func Files(ctx context.Context, o Options, visit func(*tree.Entry)) error {
 	return err
 }
 
+// look implements [Look] and [Files]. visit is as in [looker].
 func look(ctx context.Context, o Options, visit func(*tree.Entry)) (report.LeftOut, error) {
 	l := &looker{scanner: &scanner{run: newRun(&o)}, visit: visit}
 	l.run.ctx = ctx
@@ -73,7 +74,7 @@ func bigger(a, b report.LeftOutPath) int {
 	return cmp.Or(cmp.Compare(b.Bytes, a.Bytes), cmp.Compare(b.Files, a.Files), cmp.Compare(a.Path, b.Path))
 }
 
-// look counts the files in and below an open directory.
+// look counts the files in and below an open directory, as saved or as left out. It applies the rules of the scanner.
 func (l *looker) look(n *dirNode) {
 	all, err := n.dir.Names()
 	if err != nil {
@@ -157,6 +158,8 @@ func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
 	l.result.Files += p.Files
 	l.result.Bytes += p.Bytes
 	l.result.Biggest = append(l.result.Biggest, p)
+
+	// Trim the list now and then, so that it stays small without a sort for each path.
 	if len(l.result.Biggest) == 4*maxBiggest {
 		l.keepBiggest()
 	}

@@ -77,6 +77,7 @@ func (r *reader) file(t task) error {
 		return r.database(t)
 	}
 
+	// A file with several names is read only under its first name; see link.go.
 	link, first := r.links.join(t.entry())
 	if first {
 		defer close(link.read)
@@ -104,6 +105,8 @@ func (r *reader) file(t task) error {
 
 // attempt reads a file once. If the file changed meanwhile, attempt returns true, unless the file is large or this is
 // the last attempt.
+//
+// Otherwise, it updates the entry, and marks r.reading as valid. A file that has changed gets the flag Changed.
 func (r *reader) attempt(t task, last bool) (again bool, err error) {
 	e := t.entry()
 	f, err := t.node.dir.File(e.Name)
@@ -160,6 +163,8 @@ func (r *reader) describe(e, now *tree.Entry, size int64) {
 	updated := *now
 	updated.Name = e.Name
 	updated.Size = size
+
+	// now has the kernel's number of the device. A snapshot has the scanner's number, and only for hard links.
 	updated.Device = 0
 	if updated.Flags&tree.Linked != 0 {
 		updated.Device = e.Device
@@ -184,6 +189,7 @@ func (r *reader) unreadable(t task, err error) error {
 		r.doneBytes.Add(e.Size)
 	}
 
+	// Take back what scanFile has counted.
 	if e.Type == 0 || e.Flags&tree.Missing != 0 {
 		r.files.Add(-1)
 	}
@@ -212,6 +218,8 @@ func (f fileReader) Read(b []byte) (int, error) {
 // readContent reads a file up to the offset end, and returns its size. sizeHint may be wrong on some file systems.
 func (r *reader) readContent(c *content, f tree.SourceFile, sizeHint, end int64) (size int64, err error) {
 	src := fileReader{f, r.run}
+
+	// Only a file that is larger than the smallest chunk is asked for its holes.
 	var holes []tree.Hole
 	s, ok := f.(sparse)
 	if ok && sizeHint > int64(r.chunker.cutter.Params().Min) {
@@ -221,6 +229,7 @@ func (r *reader) readContent(c *content, f tree.SourceFile, sizeHint, end int64)
 		}
 	}
 
+	// Read the data before each hole, and skip the hole.
 	var file cursor
 	for i, h := range holes {
 		if h.Off > file.offset {
@@ -238,6 +247,7 @@ func (r *reader) readContent(c *content, f tree.SourceFile, sizeHint, end int64)
 		}
 	}
 
+	// Read the data after the last hole.
 	c.holes = holes
 	err = r.chunker.add(io.LimitReader(src, end-file.offset), &file, c)
 	return file.offset, err

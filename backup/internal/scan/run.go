@@ -120,7 +120,7 @@ type run struct {
 	newFiles, changedFiles, unchangedFiles atomic.Int64
 	bytesRead                              atomic.Int64
 	unstable                               atomic.Bool // a file changed while it was read
-	counted                                atomic.Bool
+	counted                                atomic.Bool // the walk has ended
 	current                                atomic.Pointer[dirNode]
 
 	uids map[uint32]struct{} // owners of files; protected by gate
@@ -152,6 +152,7 @@ func Run(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 			return res, err
 		}
 
+		// A folder did not answer. The next attempt builds on what this one has stored; see silent.go.
 		if res.Root.Type != 0 {
 			o.Parent = &res.Root
 		}
@@ -187,6 +188,7 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 		close(ended)
 	}()
 	if res, err := r.wait(ended); err != nil {
+		// The abandoned walk may still read the old cache.
 		go func() {
 			<-ended
 			r.oldCache.Close()
@@ -273,6 +275,7 @@ func (r *run) noteOwner(e *tree.Entry) {
 
 // noteACLOwners remembers the users and groups in ACLs.
 func (r *run) noteACLOwners(entries []tree.Entry) {
+	// MapACL serves only to visit the ids, so these functions change none.
 	note := func(ids map[uint32]struct{}) func(uint32) uint32 {
 		return func(id uint32) uint32 {
 			ids[id] = struct{}{}
@@ -289,6 +292,7 @@ func (r *run) noteACLOwners(entries []tree.Entry) {
 	}
 }
 
+// ownerNames returns the names of the users and groups that own a file or appear in an ACL.
 func (r *run) ownerNames() (users, groups map[uint32]string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

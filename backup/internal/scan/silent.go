@@ -159,6 +159,8 @@ func (r *run) abandon(c lateCall) (*Result, error) {
 func (r *run) mountOf(p string) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+
+	// Find the directory of p, and go up until the device changes.
 	for d := range r.unfinished {
 		if d.path != path.Dir(p) {
 			continue

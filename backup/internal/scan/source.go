@@ -56,6 +56,7 @@ func openFileDir(path string) (tree.SourceDir, error) {
 	return fileDir{osDir{d}, filepath.Base(path), filepath.Base(real)}, nil
 }
 
+// realName returns the name in the file system for the single file, or for one of its logs.
 func (d fileDir) realName(name string) string {
 	// The logs of a database are next to the real file.
 	if suffix, ok := strings.CutPrefix(name, d.name); ok {

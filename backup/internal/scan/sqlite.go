@@ -164,7 +164,8 @@ func (n *dirNode) countsAsDatabase(name string, lostLog bool) bool {
 }
 
 // mayBeDatabase reports whether a saved entry may be a database. If it is untouched, it must keep its saved logs, even
-// if they are gone from the disk.
+// if they are gone from the disk. A snapshot never has the X-shm of a database, so a saved X-shm shows that X is an
+// ordinary file.
 func mayBeDatabase(saved []tree.Entry, name string) bool {
 	e := find(saved, name)
 	return isFile(e) && e.Flags&tree.Missing == 0 && !isFile(find(saved, name+osfs.Shm))
@@ -200,6 +201,8 @@ func isDatabase(t task) bool {
 		return true
 	}
 
+	// Each page size of SQLite is a multiple of 512 bytes. This test spares most files the reading of their first
+	// bytes.
 	wholePages := e.Size > 0 && e.Size%512 == 0
 	if !wholePages || !t.node.onDisk() {
 		return false
@@ -259,6 +262,7 @@ func (r *reader) database(t task) error {
 	hasConsistent := t.old != nil && t.old.Flags&(tree.Missing|tree.Changed) == 0 && r.stored(t.old)
 
 	for attempt := 1; attempt <= databaseAttempts; attempt++ {
+		// Only the attempts after the first one lock the log. With force, an inconsistent copy is read to its end.
 		force := attempt == databaseAttempts && !hasConsistent
 		c, err := r.copyDatabase(t, attempt > 1, force)
 		if stop := context.Cause(r.ctx); stop != nil {
@@ -339,6 +343,8 @@ func (r *reader) copyDatabase(t task, lock, force bool) (*dbCopy, error) {
 	}
 
 	c := &dbCopy{dbState: before, consistent: true}
+
+	// Once a check has failed, the copy stays inconsistent.
 	check := func() {
 		now, err := t.node.statDatabase(name)
 		c.consistent = c.consistent && err == nil && before.consistentWith(&now)
@@ -358,6 +364,8 @@ func (r *reader) copyDatabase(t task, lock, force bool) (*dbCopy, error) {
 		}
 		e := &c.files[i]
 		isLog := suffix != ""
+
+		// An unchanged X keeps its content from the last backup. Logs are always read.
 		mayReuse := !isLog && t.old != nil && !t.reread
 		if e.Type == 0 || (mayReuse && r.unchanged(e, t.old)) {
 			continue
@@ -415,6 +423,7 @@ func (r *reader) readPart(e *tree.Entry, suffix string) error {
 		return err
 	}
 
+	// The path of another journal is followed by the magic bytes; see errAttached.
 	magic := osfs.Magic[suffix]
 	if suffix == osfs.Journal && hasAt(f, 0, magic) && hasAt(f, e.Size-int64(len(magic)), magic) {
 		return errAttached
@@ -433,6 +442,8 @@ func hasAt(f tree.SourceFile, off int64, want []byte) bool {
 }
 
 // accept replaces the entries of a database. The caller holds the gate, so a checkpoint sees all of them or none.
+//
+// It takes the logs and then X from the copy c. Each is complete as soon as the workers have computed its ids.
 func (r *reader) accept(t task, c *dbCopy) (err error) {
 	// Workers complete the logs through pointers, so the list must never move in memory.
 	logs := make([]tree.Entry, 0, len(dbFiles))
@@ -456,6 +467,7 @@ func (r *reader) accept(t task, c *dbCopy) (err error) {
 	r.describe(e, &c.files[0], c.files[0].Size)
 	t.node.volume.forgetInode(e)
 
+	// X was not read, because it is as in the last backup.
 	if c.content[0] == nil {
 		reuse(e, t.old)
 		return errors.Join(err, r.finish(t.node, t.slot))

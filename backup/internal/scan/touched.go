@@ -95,6 +95,7 @@ func Examined(top string, paths []string) func(path string) bool {
 
 // continues reports whether the untouched entries of a directory can be taken from prev, which may be nil.
 func (n *dirNode) continues(prev *tree.Entry) bool {
+	// The entries of prev could not be read.
 	if prev != nil && prev.Count > 0 && len(n.previous) == 0 {
 		return false
 	}
@@ -104,6 +105,7 @@ func (n *dirNode) continues(prev *tree.Entry) bool {
 		return true
 	}
 
+	// It must still be the same directory, and readable.
 	self := n.self()
 	return prev != nil && !n.unreadable && self.Inode == prev.Inode && self.Flags == prev.Flags
 }

@@ -40,7 +40,8 @@ const allSeen = -1
 // entry returns the entry of the file.
 func (t task) entry() *tree.Entry { return &t.node.entries[t.slot] }
 
-// dirNode is an incomplete directory.
+// dirNode is an incomplete directory. Each name in it has a slot: its index in names, entries and busy. An entry is
+// complete when all its fields are known, including the ids of its content.
 type dirNode struct {
 	run     *run
 	parent  *dirNode
@@ -48,19 +49,19 @@ type dirNode struct {
 	path    string // absolute
 	rel     string // relative to the path in Options; patterns match against it
 	dir     tree.SourceDir
-	dev     uint64
+	dev     uint64 // the kernel's number of its file system
 	volume  volume
 	users   atomic.Int32 // number of users of dir: the scanner and files to be read
 	pending atomic.Int32 // number of incomplete children, plus one until the scanner has seen all
 
 	names      []string // one for each entry
 	entries    []tree.Entry
-	busy       []bool     // entries that were seen but are incomplete
-	reached    int        // number of entries that were seen
-	top        tree.Entry // entry of the root, which has no parent
-	previous   []tree.Entry
-	previousID chunk.ID // of the directory whose entries are previous; zero if one of them was dropped
-	logs       sync.Map // by the name of each SQLite database: the entries of its logs, a []tree.Entry
+	busy       []bool       // entries that were seen but are incomplete
+	reached    int          // number of entries that were seen
+	top        tree.Entry   // entry of the root, which has no parent
+	previous   []tree.Entry // the entries in the previous snapshot
+	previousID chunk.ID     // of the directory whose entries are previous; zero if one of them was dropped
+	logs       sync.Map     // by the name of each SQLite database: the entries of its logs, a []tree.Entry
 	rules      ignore.Rules
 	only       string  // if not empty, the source is only this file of the directory
 	touched    *branch // if not nil, scan only these entries and keep the others
@@ -105,30 +106,45 @@ func (n *dirNode) self() *tree.Entry {
 	return &n.parent.entries[n.slot]
 }
 
-// scan walks the source and returns the root, which may still be incomplete.
+// scan opens the source, describes its top directory, and walks it. prev is the root of the previous snapshot, or nil.
+// The returned root may still be incomplete, because readers are at work. If it is not nil, the caller closes its
+// directory, also after an error.
 func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 	root := &dirNode{run: s.run}
 	if err := s.open(root); err != nil {
 		return nil, err
 	}
+
+	// From here on, the run notices a call of the source that does not return.
 	root.dir = watchedDir{root.dir, s.run, root.path}
 
 	self := root.self()
 	if err := root.dir.Stat("", self); err != nil {
 		return root, fmt.Errorf("reading %s: %w", root.path, err)
 	}
+
+	// Refuse a folder whose disk is not mounted any more, because all its files would look deleted.
 	if root.only == "" {
 		if err := s.checkMounted(root, prev); err != nil {
 			return root, fmt.Errorf("reading %s: %w", root.path, err)
 		}
 	}
 
+	// The kernel's number of a device can change with a restart, so it is not saved. The scan keeps it to notice mount
+	// points. In a snapshot, the file system of the source has the number 0; see [scanner.device].
 	root.dev = self.Device
 	s.deviceIDs[root.dev] = 0
+
+	// The format needs a name for each entry, so the top gets a fixed one.
 	self.Name = "root"
 	self.Device = 0
+
+	// The kind of the file system decides whether inode numbers are saved, and how often unchanged files are read
+	// again.
 	root.volume = s.volumeOf(root.path, root.dir)
 	root.volume.forgetInode(self)
+
+	// Limit the walk to the touched paths, if the caller has named some.
 	if s.options.Touched != nil {
 		root.touched = touched(root.path, s.options.Touched)
 	}
@@ -169,8 +185,9 @@ func (r *run) open(top *dirNode) error {
 	return nil
 }
 
-// scanDir scans an open directory, depth first.
+// scanDir scans an open directory, depth first. prev is its entry in the previous snapshot, or nil.
 func (s *scanner) scanDir(n *dirNode, prev *tree.Entry) error {
+	// The scanner keeps the directory open and incomplete, until a reader gets the task allSeen.
 	n.users.Store(1)
 	n.pending.Store(1)
 
@@ -210,9 +227,12 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 		return false, n.parent.done(n.slot)
 	}
 
+	// If the list may be incomplete, the names of the previous snapshot stay.
 	if err != nil || n.unreadable {
 		names = s.namesBefore(n, prev, names, err)
 	}
+
+	// If the untouched entries cannot come from the previous snapshot, the scan must visit all of them.
 	if !n.continues(prev) {
 		n.touched = nil
 	}
@@ -271,7 +291,8 @@ func (s *scanner) scanEntries(n *dirNode) error {
 	return nil
 }
 
-// names returns the names to visit.
+// names returns the names to visit. ZFS's directory of snapshots has none, and a cache has only its tag. For a target,
+// the error is errTarget.
 func (s *scanner) names(n *dirNode) ([]string, error) {
 	names, err := n.dir.Names()
 	if err != nil || n.only != "" {
@@ -324,6 +345,7 @@ func (s *scanner) statAhead(n *dirNode) (wait func(slot int) error) {
 		return func(slot int) error { return errs[slot] }
 	}
 
+	// Each goroutine claims the next block of entries, and closes the channel of this block when it is described.
 	done := make([]chan struct{}, (len(errs)+blockSize-1)/blockSize)
 	for i := range done {
 		done[i] = make(chan struct{})
@@ -355,7 +377,8 @@ func (s *scanner) statAhead(n *dirNode) (wait func(slot int) error) {
 	}
 }
 
-// statBlock describes the entries in the slots from up to, but not including, to. It stores their errors in errs.
+// statBlock describes the entries in the slots from up to, but not including, to. It stores their errors in errs. It
+// does not ask the source for untouched names, shares, and paths that have not answered before.
 func (s *scanner) statBlock(n *dirNode, source tree.SourceDir, errs []error, from, to int) {
 	// n.names may be gone when a late call is reported.
 	names := n.names
@@ -410,6 +433,8 @@ func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, 
 	}
 	if statErr != nil {
 		*e = tree.Entry{}
+
+		// A missing name proves no deletion if the directory is unreadable. A source that is a single file stays, too.
 		if errors.Is(statErr, fs.ErrNotExist) && !n.unreadable && n.only == "" {
 			return s.vanished(n, slot, name, old)
 		}
@@ -417,6 +442,8 @@ func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, 
 	}
 
 	e.Name = name
+
+	// A log is saved together with its database; see sqlite.go. A socket has no Type, and is never saved.
 	if n.isLog(e) || e.Type == 0 {
 		*e = tree.Entry{}
 		return nil
@@ -435,6 +462,8 @@ func (s *scanner) scanEntry(n *dirNode, slot int, name string, old *tree.Entry, 
 // include scans a described entry that belongs in the snapshot.
 func (s *scanner) include(n *dirNode, slot int, old *tree.Entry) error {
 	e := &n.entries[slot]
+
+	// An old entry of another type has nothing to reuse.
 	if old != nil && old.Type != e.Type {
 		old = nil
 	}
@@ -494,7 +523,9 @@ func (s *scanner) excluded(n *dirNode, e *tree.Entry) bool {
 	return isCacheDir || tooLarge || n.rules.Match(tree.Join(n.rel, e.Name), isDir)
 }
 
-// scanSubdir opens and scans child, which is the directory e in n. dev is its device.
+// scanSubdir opens and scans child, which is the directory e in n. dev is its device. It leaves out shares, and the
+// content of file systems that the backup must not enter. A directory that cannot be opened, or whose disk is not
+// mounted, stays as in the last backup.
 func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *tree.Entry) error {
 	// Snapshots of the file system are left out. Otherwise, each backup would contain all older snapshots.
 	if dev != n.dev && (s.options.OneFileSystem || osfs.Snapshots(child.path, dev)) {
@@ -509,6 +540,8 @@ func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *
 	}
 
 	dir, err := n.dir.Dir(e.Name)
+
+	// The directory was deleted a moment ago, unless it is a mount point that is out of reach.
 	if errors.Is(err, fs.ErrNotExist) {
 		if !s.mustStay(old) {
 			*e = tree.Entry{}
@@ -552,7 +585,8 @@ func (s *scanner) storeEmptyDir(n *dirNode, e *tree.Entry) (err error) {
 	return err
 }
 
-// scanFile decides whether a file must be read.
+// scanFile counts a file. If it is unchanged and not due for rereading, it gets the content of old. Otherwise, scanFile
+// gives it to the readers.
 func (s *scanner) scanFile(n *dirNode, slot int, e *tree.Entry, old *tree.Entry) error {
 	s.files.Add(1)
 	s.allFiles.Add(1)
@@ -574,6 +608,8 @@ func (s *scanner) scanFile(n *dirNode, slot int, e *tree.Entry, old *tree.Entry)
 	if old != nil {
 		s.changedFiles.Add(1)
 	}
+
+	// The directory stays incomplete and open until a reader is done with the file.
 	n.busy[slot] = true
 	n.pending.Add(1)
 	n.users.Add(1)
@@ -603,7 +639,8 @@ func (s *scanner) sendTask(t task) error {
 	}
 }
 
-// sameMeta reports whether the metadata of an inode is the same as in old.
+// sameMeta reports whether the metadata of an inode is the same as in old. It is false if old cannot be trusted: its
+// content is missing or was changing, or [run.clearRacyCtime] has cleared its time. An old inode of 0 is unknown.
 func sameMeta(e, old *tree.Entry) bool {
 	trusted := old.Ctime != tree.Time{} && old.Flags&(tree.Missing|tree.Changed) == 0
 	sameTimes := e.Ctime == old.Ctime && e.Mtime == old.Mtime
@@ -627,6 +664,8 @@ func (s *scanner) scanSpecial(n *dirNode, e, old *tree.Entry) {
 
 	if err := n.dir.Details(e.Name, e); err != nil {
 		path := tree.Join(n.path, e.Name)
+
+		// A symlink is useless without its target. Missing attributes are only a warning.
 		if e.Type == tree.Symlink && e.Target == "" {
 			s.log.Failed(path, err)
 			e.Flags |= tree.Missing
@@ -654,6 +693,7 @@ func (r *run) clearRacyCtime(e *tree.Entry, began time.Time) {
 
 // racyFor returns for how long after now a write to a file might not change its times.
 func racyFor(e *tree.Entry, now time.Time) time.Duration {
+	// A time without nanoseconds suggests that the file system stores only whole seconds.
 	coarse := racy
 	if e.Ctime.Nsec == 0 {
 		coarse = racyCoarse
