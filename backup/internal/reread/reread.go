@@ -50,16 +50,19 @@ func (r *Round) advance(now time.Time) (share float64) {
 		period = Month
 	}
 
+	// The limit of bytes may make a round longer than its period. One scan reads at most the bytes of one day, so a
+	// longer pause between scans stretches the round, too. The cap of 100 years keeps the duration from overflowing.
 	elapsed := max(now.Sub(r.Scanned), 0)
 	pause := max(elapsed, day)
-	fastest := float64(r.Bytes) / mostPerDay * float64(pause)
-	r.Length = max(period, time.Duration(min(fastest, float64(100*Year))))
+	shortestRound := float64(r.Bytes) / mostPerDay * float64(pause)
+	r.Length = max(period, time.Duration(min(shortestRound, float64(100*Year))))
 	r.Scanned = now
 	if r.Bytes == 0 {
 		return 0
 	}
 
-	share = float64(elapsed) / max(float64(period), fastest)
+	// The scan passes the part of the circle that belongs to the time since the last scan.
+	share = float64(elapsed) / max(float64(period), shortestRound)
 	if r.Weak {
 		share = max(share, leastPerScan/float64(r.Bytes))
 	}
@@ -158,6 +161,8 @@ func NewPlan(o Options) (*Plan, error) {
 	states, err := States(o.Dir)
 	p.last = states[o.Repository]
 	maps.Copy(p.suspects, p.last.Unsaved)
+
+	// If a backup to another repository has found a difference since the last scan for this one, read that file, too.
 	delete(states, o.Repository)
 	for _, other := range states {
 		for path, recorded := range other.Found {
@@ -169,16 +174,16 @@ func NewPlan(o Options) (*Plan, error) {
 	return p, err
 }
 
-// asText returns a path as JSON stores it.
+// asText returns a path as JSON stores it: each byte that is not UTF-8 becomes U+FFFD.
 func asText(path string) string { return string([]rune(path)) }
 
 // Volume is the part of a [Plan] for one file system. Only one goroutine may use it.
 type Volume struct {
 	plan        *Plan
 	round       Round
-	from, share float64
-	bytes       int64
-	rereads     bool
+	from, share float64 // start and length of the part of the circle that this scan passes
+	bytes       int64   // size of the files counted so far
+	rereads     bool    // the round has chosen a file in this scan
 }
 
 // Volume begins the scan of a file system. top is its highest directory in the source. weak says that it has no real
@@ -207,6 +212,7 @@ func (p *Plan) Volume(top string, weak bool) *Volume {
 // Count adds a file to the size of the volume. Call it for each file, changed or not.
 func (v *Volume) Count(size int64) {
 	if v != nil {
+		// The sum stops at the largest number, instead of overflowing.
 		v.bytes = min(v.bytes, math.MaxInt64-size) + size
 	}
 }
@@ -221,6 +227,7 @@ func (v *Volume) Due(path, id string) bool {
 		return true
 	}
 
+	// The file is due if its point is on the part of the circle that this scan passes. That part may wrap around at 1.
 	distance := point(id) - v.from
 	if distance < 0 {
 		distance++
@@ -238,6 +245,8 @@ func (v *Volume) Due(path, id string) bool {
 // point returns a number from 0 to 1. Simpler hashes would give similar names similar numbers.
 func point(id string) float64 {
 	sum := sha256.Sum256([]byte(id))
+
+	// A float64 holds 53 bits exactly.
 	return float64(binary.BigEndian.Uint64(sum[:])>>11) / (1 << 53)
 }
 
@@ -275,10 +284,12 @@ func (p *Plan) next(finished bool, now time.Time) State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
+	// Forget the file systems that no scan has seen for a year.
 	state := State{Scanned: p.last.Scanned, Rounds: make(map[string]Round), Found: make(map[string]time.Time)}
 	maps.Copy(state.Rounds, p.last.Rounds)
 	maps.DeleteFunc(state.Rounds, func(_ string, r Round) bool { return now.Sub(r.Scanned) > Year })
 
+	// The new differences come first. Those of the last year fill the remaining room.
 	for _, path := range p.found[:min(len(p.found), mostFound)] {
 		state.Found[asText(path)] = now
 	}
@@ -289,6 +300,7 @@ func (p *Plan) next(finished bool, now time.Time) State {
 		}
 	}
 
+	// After an interruption, the positions stay. Stops counts it only if the rounds have chosen a file.
 	if !finished {
 		state.Unsaved = p.unsaved(state.Found)
 		state.Stops = p.last.Stops
@@ -315,6 +327,8 @@ func (p *Plan) next(finished bool, now time.Time) State {
 // unsaved returns the files of found that no finished scan has saved. The caller holds mu.
 func (p *Plan) unsaved(found map[string]time.Time) map[string]bool {
 	unsaved := make(map[string]bool)
+
+	// A file is unsaved if it was so before, or if this scan has recorded it.
 	for path, recorded := range found {
 		if p.last.Unsaved[path] || !recorded.Equal(p.last.Found[path]) {
 			unsaved[path] = true
