@@ -7,8 +7,9 @@ import (
 	"coffer/backup/tree"
 )
 
-// clearOthers moves files to Replaced if the snapshot does not contain them. A mounted file system stays if the
-// snapshot does not describe it.
+// clearOthers implements Options.Exact for one directory: it moves the files to Replaced that are not among entries. It
+// leaves a directory alone if it is new, a spared cache, ZFS's directory of snapshots, or a mounted file system that
+// the snapshot does not describe.
 func (r *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 	foreignMount := d.mounted && d.entry.Flags&tree.Mounted == 0
 	if d.fresh || foreignMount || (r.options.SpareCaches && isCache(d.Dir)) {
@@ -19,6 +20,7 @@ func (r *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 		return
 	}
 
+	// Compare the names as the file system does, which may ignore case.
 	saved := make(map[string]bool, len(entries))
 	naming := r.naming()
 	for _, name := range r.fitNames(entries) {
@@ -34,6 +36,7 @@ func (r *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 		case isLog && saved[naming.Key(db)] && d.regular(name).Type != 0 && d.hasDatabase(db):
 			// It moves with its database, or stays.
 		case isTemp(name):
+			// It is an incomplete file of a restore that was killed.
 			r.touch(d)
 			err = errors.Join(err, d.Remove(name))
 		default:

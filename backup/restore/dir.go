@@ -47,9 +47,10 @@ func (d *outDir) relPath() string {
 	return d.parent.relPathOf(d.name)
 }
 
-// makeDir creates a directory, or opens the existing one. If this fails, it reports the error and returns nil. With
-// passed, an existing directory keeps its attributes.
-func (r *restorer) makeDir(up *outDir, e *tree.Entry, rel string, passed bool) *outDir {
+// makeDir creates the directory e in up, or opens the existing one. If this fails, it reports the error and returns
+// nil. It also returns nil for one of coffer's own folders. With keepAttributes, an existing directory keeps its
+// attributes.
+func (r *restorer) makeDir(up *outDir, e *tree.Entry, rel string, keepAttributes bool) *outDir {
 	// Copy the entry, so that the whole list of entries need not stay in memory.
 	d := &outDir{parent: up, name: e.Name, path: tree.Join(up.path, e.Name), rel: rel, entry: new(*e)}
 
@@ -63,11 +64,12 @@ func (r *restorer) makeDir(up *outDir, e *tree.Entry, rel string, passed bool) *
 		return nil
 	}
 
+	// A file cannot be renamed into another file system, so each mount has its own folder Replaced.
 	d.replaced = up.replaced
 	if d.mounted {
 		d.replaced = &replacedDir{top: d}
 	}
-	if passed {
+	if keepAttributes {
 		r.passThrough(d)
 	}
 
@@ -151,7 +153,8 @@ func (r *restorer) recordAttributes(d *outDir) {
 	}
 }
 
-// applyDirAttributes gives a directory the attributes of the snapshot.
+// applyDirAttributes gives a directory the attributes of the snapshot. If this changes an existing directory, it
+// records the old attributes for Undo.
 func (r *restorer) applyDirAttributes(d *outDir) {
 	before := d.before.Load()
 	if before != nil && sameAttributes(d.entry, before) {
@@ -159,11 +162,13 @@ func (r *restorer) applyDirAttributes(d *outDir) {
 		return
 	}
 
+	// Apply sets the final mode, so the old one must not come back.
 	d.oldMode = 0
 	if err := d.Apply("", d.entry); err != nil {
 		r.notApplied(d.path, d.entry, err)
 	}
 
+	// The directory is new, or its old attributes are recorded already or not needed.
 	if before == nil {
 		return
 	}
@@ -225,7 +230,8 @@ type decision struct {
 	existing fileVersion
 }
 
-// decide compares an entry with an existing file of the same name.
+// decide compares an entry with an existing file of the same name. If that file has the right content and may stay,
+// decide gives it the attributes of e. One of coffer's own files always stays as it is.
 func (r *restorer) decide(d *outDir, e *tree.Entry) (decision, error) {
 	if d.fresh {
 		return decision{write: true, isNew: true}, nil
@@ -255,7 +261,6 @@ func (r *restorer) decide(d *outDir, e *tree.Entry) (decision, error) {
 		r.applyFileAttributes(d, e, &old)
 	}
 	return decision{same: true, existing: existing}, nil
-
 }
 
 // sameContent reports whether an existing file has the type and content of e. Its attributes may differ, because
@@ -276,12 +281,12 @@ func (r *restorer) sameContent(d *outDir, e, old *tree.Entry) bool {
 // mayStay reports whether an existing file with the right content may stay. If the file has several names, a change of
 // its attributes would affect all of them. So it may stay only if its attributes are equal, and only for one file of
 // the snapshot.
-func (r *restorer) mayStay(old *tree.Entry, equal bool) bool {
+func (r *restorer) mayStay(old *tree.Entry, attributesMatch bool) bool {
 	if old.Flags&tree.Linked == 0 {
 		return true
 	}
 	file := linkKey{old.Device, old.Inode}
-	if r.shared[file] || !equal {
+	if r.shared[file] || !attributesMatch {
 		return false
 	}
 	r.shared[file] = true
@@ -303,6 +308,7 @@ func (r *restorer) applyFileAttributes(d *outDir, e, old *tree.Entry) {
 // sameTime reports whether a file that got the time set can have the time now. Many file systems store only a part of
 // the digits, and FAT stores only even seconds.
 func sameTime(set, now tree.Time) bool {
+	// Guess the resolution of the file system from the zeros at the end of now.
 	step := time.Nanosecond
 	for step < time.Second && now.Nsec%uint32(10*step) == 0 {
 		step *= 10

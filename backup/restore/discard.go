@@ -44,6 +44,7 @@ func (r *restorer) discard(d *outDir, e, old *tree.Entry) error {
 		return err
 	}
 
+	// No other program uses the name aside, so the file cannot be replaced between this check and its removal.
 	var now tree.Entry
 	if err == nil && d.Stat(aside, &now) == nil && versionOf(&now) == versionOf(old) {
 		return d.Remove(aside)
@@ -60,6 +61,7 @@ func (r *restorer) keepEdit(d *outDir, e, old *tree.Entry) error {
 	return nil
 }
 
+// moveEdit does the work of keepEdit. In Replaced, the file gets its real name again.
 func (r *restorer) moveEdit(d *outDir, e, old *tree.Entry) error {
 	kept, err := r.prepareMove(d, old, creation(e))
 	if err != nil {

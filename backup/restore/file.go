@@ -100,8 +100,10 @@ func nextRun(off int64, data []byte) (n int, zeros bool) {
 // isZero reports whether b contains only zeros: the first byte is zero, and each byte equals the one before it.
 func isZero(b []byte) bool { return len(b) == 0 || (b[0] == 0 && bytes.Equal(b[1:], b[:len(b)-1])) }
 
-// complete sets the size and metadata of a file whose data is written.
+// complete sets the size and metadata of a file whose data is written, and gives it its real name. The files of a
+// database get their names later, all together.
 func (f *outFile) complete(file *osfs.File) {
+	// No write reaches into a hole at the end of the file.
 	if len(f.entry.Holes) > 0 {
 		if err := file.Truncate(f.entry.Size); err != nil {
 			f.giveUp(fmt.Errorf("setting the size: %w", err))
@@ -134,7 +136,6 @@ func (f *outFile) complete(file *osfs.File) {
 }
 
 // errTwice means that another restore writes the same file. Both give up.
-
 var errTwice = errors.New("another restore writes the same file")
 
 // maxOpenFiles is the number of incomplete files that are open.
@@ -182,6 +183,7 @@ func (f *outFile) open() (*osfs.File, error) {
 	return file, nil
 }
 
+// create creates the empty file under the name temp.
 func (f *outFile) create(temp string) (*osfs.File, error) {
 	f.restorer.touch(f.dir)
 	file, err := f.dir.Create(temp)
@@ -202,7 +204,8 @@ func (f *outFile) create(temp string) (*osfs.File, error) {
 	return file, nil
 }
 
-// release ends a use of the file. last means that no more chunks come.
+// release ends a use of the file. last means that no more chunks come. The last user closes the file if it is finished,
+// or if too many files are open. The next chunk then opens it again.
 func (f *outFile) release(last bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -219,6 +222,7 @@ func (f *outFile) close() {
 		return
 	}
 
+	// open compares the inode, to notice that another restore has replaced the file.
 	if f.pending.Load() > 0 {
 		f.inode = f.file.Inode()
 	}

@@ -81,6 +81,7 @@ func (m *idMap) find(id uint32) uint32 {
 		return here
 	}
 
+	// The number needs a translation only if it has another name on this machine.
 	here := id
 	if name := m.names[id]; name != "" && name != m.name(id) {
 		named, exists := m.id(name)
@@ -142,12 +143,14 @@ func (o *owners) changes() []report.NewOwner {
 	return append(users, groups...)
 }
 
+// changes returns the owners in the snapshot whose files belong to somebody else now.
 func (m *idMap) changes() []report.NewOwner {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
 	var all []report.NewOwner
 	for _, id := range slices.Sorted(maps.Keys(m.owning)) {
+		// Find the owner that the files really have. If none was set, they belong to this process.
 		now, refused := m.instead[m.known[id]]
 		if !refused {
 			now = m.known[id]
@@ -156,6 +159,7 @@ func (m *idMap) changes() []report.NewOwner {
 			now = m.self
 		}
 
+		// An owner with a name is the same if the name is, whatever the number.
 		was := m.names[id]
 		same := id == now
 		if was != "" {

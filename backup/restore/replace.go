@@ -33,6 +33,7 @@ type replacedDir struct {
 	dirs map[*outDir]keptDir // by the directory that the files came from; nil: nothing was replaced yet
 }
 
+// keptDir is an open directory at or below Replaced/TIME, which keeps replaced files.
 type keptDir struct {
 	*osfs.Dir
 	path string // below the target
@@ -70,7 +71,6 @@ func (rd *replacedDir) find(r *restorer, d *outDir) (keptDir, error) {
 	}
 	rd.dirs[d] = kept
 	return kept, nil
-
 }
 
 // make creates the folder Replaced/TIME. If this name is taken, it appends a number.
@@ -192,6 +192,8 @@ func (r *restorer) replace(d *outDir, old *tree.Entry) error {
 // swap gives name to the complete file with its tempName. The existing file moves to the directory to, where it gets
 // the free name as. If moved is true, the existing file is there now, even after an error.
 func swap(d *osfs.Dir, name string, to *osfs.Dir, as string) (moved bool, err error) {
+	// The new file first takes the place that is meant for the existing file. Then one exchange puts both where they
+	// belong, and name exists at each moment.
 	temp := tempName(name)
 	if err := move((*osfs.Dir).MoveAway, d, temp, to, as); err != nil {
 		return false, err
@@ -200,7 +202,8 @@ func swap(d *osfs.Dir, name string, to *osfs.Dir, as string) (moved bool, err er
 		return true, nil
 	}
 
-	// The file system cannot exchange, or the existing file has vanished.
+	// The file system cannot exchange, or the existing file has vanished. So take the new file back, and move the two
+	// files one after the other.
 	if err := move((*osfs.Dir).MoveAway, to, as, d, temp); err != nil {
 		return false, err
 	}
@@ -241,6 +244,7 @@ func move(how mover, from *osfs.Dir, name string, to *osfs.Dir, as string) error
 		return err
 	}
 
+	// Try again, and restore the mode wherever the directory is afterwards.
 	err = how(from, name, to, as)
 	if moved, openErr := to.Dir(as); err == nil && openErr == nil {
 		sub = moved
@@ -271,6 +275,7 @@ func (r *restorer) create(d *outDir, name string, replaces fileVersion, makeAs f
 		}
 	}()
 
+	// A restore that was killed may have left this name.
 	if err := d.Remove(temp); err != nil {
 		return err
 	}
@@ -302,6 +307,7 @@ func (r *restorer) install(d *outDir, e *tree.Entry, replaces fileVersion, recor
 		}
 	}
 
+	// The name is taken. The file may have appeared a moment ago, so describe it again.
 	if err := d.Stat(e.Name, &old); err != nil {
 		return fmt.Errorf("examining the existing file: %w", err)
 	}

@@ -216,7 +216,8 @@ func (r *restorer) sync() error {
 	return nil
 }
 
-// finishBatch fetches the planned chunks.
+// finishBatch fetches and writes the planned chunks, and empties the batch. It verifies the complete files if the
+// options ask for it, and gives complete databases their names.
 func (r *restorer) finishBatch(ctx context.Context) error {
 	if err := r.fetch(ctx); err != nil {
 		return err
@@ -256,7 +257,8 @@ func (r *restorer) verifyAll(files []*outFile) {
 	}
 }
 
-// open creates or opens the target. The path to it may contain symlinks.
+// open creates or opens the target. The path to it may contain symlinks. It also begins the record for Undo. A new
+// target gets the mode unfinishedTarget, by which the next restore recognises it if this one is killed.
 func (r *restorer) open() (err error) {
 	r.top = &outDir{path: r.options.To}
 	r.top.replaced = &replacedDir{top: r.top}
@@ -298,6 +300,7 @@ func (r *restorer) plan(ctx context.Context) error {
 
 	r.dirs = append(r.dirs, r.top)
 	if len(r.options.Paths) == 0 {
+		// The target gets the attributes of the saved folder only if it is new, or is this very folder.
 		inPlace := r.options.To == r.saved.TopDir && !r.options.Merge
 		if !r.saved.Single && (r.topIsNew || inPlace) {
 			root := *r.saved.Root
@@ -323,46 +326,49 @@ func (r *restorer) planPath(ctx context.Context, p string) error {
 		return r.planChildren(ctx, r.top, r.saved.Root, "")
 	}
 
-	dir := r.saved.Root
-	at := r.top
+	// Walk down to the directory that contains the path. savedDir follows it in the snapshot, and destDir in the
+	// target. With Strip, destDir stays at the top.
+	savedDir := r.saved.Root
+	destDir := r.top
 	rel := ""
 	for _, name := range names[:len(names)-1] {
-		e, err := r.store.Child(ctx, dir.Subtree, name)
+		e, err := r.store.Child(ctx, savedDir.Subtree, name)
 		if err != nil {
 			return fmt.Errorf("%q: %w", p, err)
 		}
-		e.Name = r.nameHere(ctx, dir, name)
+		e.Name = r.nameHere(ctx, savedDir, name)
 		if !r.options.Strip {
-			r.adapt(at, &e, name)
+			r.adapt(destDir, &e, name)
 		}
 		if e.Type != tree.Dir {
 			return fmt.Errorf("%q: %w", p, report.ErrNotExist)
 		}
 
-		dir = &e
+		savedDir = &e
 		rel = tree.Join(rel, name)
 		if !r.options.Strip {
-			at = r.makeDir(at, dir, rel, true)
+			destDir = r.makeDir(destDir, savedDir, rel, true)
 		}
-		if at == nil {
+		if destDir == nil {
 			// makeDir has reported the error.
 			return nil
 		}
 	}
 
-	e, logs, err := r.childWithLogs(ctx, dir, names[len(names)-1])
+	// Plan the last name of the path. With Strip, only the content of a directory is restored.
+	e, logs, err := r.childWithLogs(ctx, savedDir, names[len(names)-1])
 	if err != nil {
 		return fmt.Errorf("%q: %w", p, err)
 	}
 	name := e.Name
-	e.Name = r.nameHere(ctx, dir, name)
+	e.Name = r.nameHere(ctx, savedDir, name)
 	rel = tree.Join(rel, name)
 
 	if !r.options.Strip || e.Type != tree.Dir {
-		r.adapt(at, &e, name)
-		return r.planEntry(ctx, at, &e, rel, logs)
+		r.adapt(destDir, &e, name)
+		return r.planEntry(ctx, destDir, &e, rel, logs)
 	}
-	r.owners.apply(&e, &r.log, tree.Join(at.path, name))
+	r.owners.apply(&e, &r.log, tree.Join(destDir.path, name))
 	return r.planStripped(ctx, &e, rel)
 }
 
@@ -398,7 +404,8 @@ func (r *restorer) planStripped(ctx context.Context, e *tree.Entry, rel string) 
 	return r.planChildren(ctx, r.top, e, rel)
 }
 
-// planChildren plans the entries of a directory.
+// planChildren plans the entries of a directory. d is the directory in the target, e its entry in the snapshot, and rel
+// its path there. If the entries cannot be read, it reports this, and the restore continues.
 func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, rel string) error {
 	entries, err := r.store.Dir(ctx, e.Subtree)
 	if err != nil {
@@ -410,6 +417,8 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 	}
 
 	r.store.Prefetch(ctx, store.Subtrees(entries))
+
+	// First move away the existing files that must go.
 	if r.options.Exact && !r.saved.Single {
 		r.clearOthers(d, entries)
 	}
@@ -420,6 +429,8 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 	}
 
 	names := r.fitNames(entries)
+
+	// A database is planned together with its logs, so collect them first.
 	logs := make(logs)
 	for i := range entries {
 		logs.add(&entries[i])
@@ -531,7 +542,6 @@ func (r *restorer) planFile(ctx context.Context, d *outDir, e *tree.Entry) error
 	}
 	f.replaces = decision.existing
 	return r.planContent(ctx, f, decision.isNew)
-
 }
 
 // planContent plans the chunks of a file. isNew means that its name is free.
@@ -546,6 +556,8 @@ func (r *restorer) planContent(ctx context.Context, f *outFile, isNew bool) erro
 	}
 
 	r.noteFirst(f)
+
+	// A file without data waits for no chunk. One empty write creates and completes it.
 	spans = slices.DeleteFunc(spans, func(s store.Span) bool { return s.Hole })
 	if len(spans) == 0 {
 		f.pending.Store(1)
@@ -553,6 +565,7 @@ func (r *restorer) planContent(ctx context.Context, f *outFile, isNew bool) erro
 		return nil
 	}
 
+	// The steps for all new files of a batch are written together, before fetch creates the files.
 	if isNew {
 		r.undo.plan(f.dir.relPathOf(f.entry.Name), creation(f.entry))
 		f.recorded = true
@@ -590,6 +603,7 @@ func (r *restorer) addToBatch(ctx context.Context, f *outFile, spans []store.Spa
 func (p *packWants) split(n int) (parts [][]want) {
 	slices.SortStableFunc(p.list, func(a, b want) int { return cmp.Compare(a.Segment, b.Segment) })
 	for rest := p.list; len(rest) > 0; {
+		// Take an equal share, rounded up, and extend it to the end of its last segment.
 		end := max(1, min(len(rest), (len(p.list)+n-1)/n))
 		for end < len(rest) && rest[end].Segment == rest[end-1].Segment {
 			end++
@@ -625,6 +639,8 @@ func (r *restorer) fetch(ctx context.Context) error {
 			if isSmall(info, part) {
 				readers = small
 			}
+
+			// Waiting for a free reader limits the number of goroutines.
 			reader := <-readers
 			if gctx.Err() != nil {
 				return cmp.Or(g.Wait(), context.Cause(ctx))
@@ -684,6 +700,7 @@ func (r *restorer) finishDirs() {
 		r.applyDirAttributes(d)
 	}
 
+	// A new target without saved attributes still has the mode unfinishedTarget.
 	if r.topIsNew && r.top.entry == nil {
 		_ = r.top.Chmod(0o700)
 	}

@@ -77,6 +77,7 @@ func (r *restorer) savedDatabase(e *tree.Entry, name string, l logs) bool {
 		return false
 	}
 
+	// The first chunk of each file contains its magic bytes.
 	is, err := osfs.IsDatabase(name, func(file string) ([]byte, error) {
 		f := l[file]
 		if file == name {
@@ -113,11 +114,14 @@ func (d *outDir) hasDatabase(name string) bool {
 // planIfDatabase plans a file with its logs, if it is a database. It also returns true for these logs. name is the name
 // of the file in the snapshot.
 func (r *restorer) planIfDatabase(d *outDir, e *tree.Entry, name string, l logs) (is bool, err error) {
+	// The database is planned already, with its logs.
 	db, isLog := osfs.DatabaseOf(e.Name)
 	if r.databases[tree.Join(d.path, e.Name)] || (isLog && r.databases[tree.Join(d.path, db)]) {
 		return true, nil
 	}
 
+	// A file also counts as a database if it replaces one, because the existing logs must go. Each page size of SQLite
+	// is a multiple of 512 bytes.
 	wholePages := e.Size%512 == 0
 	replacesDatabase := wholePages && d.hasDatabase(e.Name)
 	if !replacesDatabase && !r.savedDatabase(e, name, l) {
@@ -131,6 +135,9 @@ func (r *restorer) planIfDatabase(d *outDir, e *tree.Entry, name string, l logs)
 // planDatabase plans all files of a database, unless all of them exist with the right content.
 func (r *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) error {
 	db := &database{dir: d, name: e.Name}
+
+	// Collect the saved logs. An existing log that the snapshot lacks makes the database differ, except for the shared
+	// memory.
 	same := true
 	for _, suffix := range osfs.Logs {
 		if log, ok := l[name+suffix]; ok {
@@ -219,6 +226,7 @@ func (r *restorer) installDatabase(db *database) error {
 	discard := r.options.Discard && maps.Equal(db.existing(), db.replaces)
 	existed := d.regular(db.name).Type != 0
 
+	// Describe the new and the old files in one step, so that Undo can treat them as a whole.
 	files := make(map[string]step)
 	for _, suffix := range append([]string{""}, osfs.Logs...) {
 		var s step
@@ -234,6 +242,7 @@ func (r *restorer) installDatabase(db *database) error {
 
 	r.undo.add(d.relPathOf(db.name), step{Database: files})
 
+	// The empty suffix sorts first, so the database goes before its logs.
 	for _, suffix := range slices.Sorted(maps.Keys(files)) {
 		err := r.remove(d, db.name+suffix, suffix != "", discard)
 		if unlessGone(err) != nil {
@@ -241,6 +250,7 @@ func (r *restorer) installDatabase(db *database) error {
 		}
 	}
 
+	// db.files has the logs first, so the database gets its name last.
 	for _, f := range db.files {
 		made := creation(f.entry)
 		made.Discarded = discard && existed

@@ -156,6 +156,8 @@ func creation(e *tree.Entry) step { return step{Type: e.Type, Size: e.Size, Time
 // changed records the attributes that an existing file or directory had.
 func (r *undoRecord) changed(path string, old, now *tree.Entry) {
 	was := *old
+
+	// The encoding needs a valid name, and the target itself has none.
 	was.Name = "was"
 	r.add(path, step{Was: tree.One(&was), Type: now.Type, Size: now.Size, Time: now.Mtime})
 }
@@ -207,6 +209,7 @@ func Undo(file string) (report.Report, error) {
 		return report.Report{}, ErrNoUndo
 	}
 
+	// Take the steps back, the last one first.
 	var log report.Log
 	targets := make(map[string]*undoer)
 	for _, s := range slices.Backward(wholeDatabases(steps, &log)) {
@@ -224,9 +227,12 @@ func Undo(file string) (report.Report, error) {
 		}
 	}
 
+	// A target inside another one is finished first.
 	for _, to := range slices.Backward(slices.Sorted(maps.Keys(targets))) {
 		targets[to].finish()
 	}
+
+	// After a failure, the record stays, so that Undo can run again.
 	if log.Failures() == 0 {
 		err = osfs.RemoveFile(file)
 	}
@@ -318,6 +324,8 @@ func (u *undoer) undo(s *step) error {
 
 	var now tree.Entry
 	d, err := u.stat(p, &now)
+
+	// The step has moved a file to Replaced, has changed only attributes, or has created a file.
 	switch {
 	case len(s.Kept) > 0:
 		return u.moveBack(d, p, s, &now, err)
@@ -387,7 +395,8 @@ func unlessGone(err error) error {
 	return err
 }
 
-// matches reports whether a file is as the restore left it.
+// matches reports whether a file is as the restore left it. It compares type and size, and the time of a file or
+// symlink.
 func (s *step) matches(now *tree.Entry) bool {
 	same := s.Type == now.Type && s.Size == now.Size
 	if s.Type == tree.File || s.Type == tree.Symlink {
@@ -410,6 +419,7 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statEr
 		return statErr
 	}
 
+	// Look for the earlier file in Replaced.
 	kept := string(s.Kept)
 	name := path.Base(kept)
 	var old tree.Entry
@@ -431,7 +441,6 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statEr
 		return fmt.Errorf("its folder is gone; the file from before the restore is %s", tree.Join(u.to, kept))
 	case isLeftover:
 		return from.Remove(name)
-
 	case gone:
 		err = move((*osfs.Dir).Move, from.Dir, name, d.Dir, name)
 	case s.matches(now):
@@ -456,6 +465,7 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statEr
 
 // exchange replaces a restored file in d by the earlier file in kept, unless a program has just saved it.
 func (s *step) exchange(kept, d *osfs.Dir, name string) error {
+	// If the file system cannot exchange, remove the restored file first.
 	if move((*osfs.Dir).Exchange, kept, name, d, name) != nil {
 		if err := s.remove(d, name); err != nil {
 			return err
@@ -505,6 +515,8 @@ func reset(d *osfs.Dir, name string, s *step, now *tree.Entry) error {
 	if err != nil {
 		return err
 	}
+
+	// The file may have its old time, because the restore could not set the new one, or an earlier Undo has reset it.
 	before := step{Type: was[0].Type, Size: was[0].Size, Time: was[0].Mtime}
 	if !s.matches(now) && !before.matches(now) {
 		return errChangedSince
