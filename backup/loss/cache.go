@@ -41,7 +41,7 @@ type sourceState struct {
 	List    list          `cbor:"7,keyasint"`
 }
 
-// absorb updates state with snapshots of its source.
+// absorb updates state with the newest pin and the newest loss in all, which are snapshots of its source.
 func (state *sourceState) absorb(all []*snapshot.Snapshot) {
 	for _, s := range all {
 		if !s.Pin.IsZero() && !s.Incomplete && s.Order().After(state.Pinned) {
@@ -52,6 +52,8 @@ func (state *sourceState) absorb(all []*snapshot.Snapshot) {
 	loss, in := snapshot.LastLoss(all)
 	if loss.To.After(state.Loss.To) {
 		state.Loss = loss
+
+		// A snapshot does not store the directory of its loss.
 		state.Dir = ""
 		state.Ahead = in.Order().Sub(in.Time)
 	}
@@ -135,6 +137,7 @@ func (c *Cache) Notice(history, source string, known func() []*snapshot.Snapshot
 		return state.notice(source)
 	}
 
+	// known runs without the lock, so a backup may store a state meanwhile. The merge keeps its newer parts.
 	state.absorb(known())
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -152,6 +155,7 @@ func (c *Cache) Pins(history, source string, now time.Time) (pins []snapshot.Pin
 		pins = append(pins, snapshot.Pin{Source: source, From: state.Loss.From, To: state.Loss.To})
 	}
 
+	// The times in the list are orders, which may be ahead of the clock.
 	for _, i := range state.List {
 		pin := snapshot.Pin{Source: source, From: i.Had, To: i.Had}
 		if !i.expired(now.Add(state.Ahead)) && !slices.Contains(pins, pin) {
@@ -178,6 +182,7 @@ func (c *Cache) read(history, source string) (state sourceState, raw []byte, ok 
 		inFile = store.Decoding.Unmarshal(raw, &saved) == nil && saved.History == history
 	}
 
+	// An unsaved state is merged with the file, which another process may have written since.
 	state, inMemory := c.unsaved[source]
 	switch {
 	case inMemory && state.History == history:
@@ -218,8 +223,8 @@ func (c *Cache) update(source string, state sourceState) error {
 	return nil
 }
 
-// write replaces the file of a source, unless its content would stay before. The file is not synced: if a power cut
-// damages it, it counts as lost.
+// write replaces the file of a source, unless state encodes to before, which is its present content. The file is not
+// synced: if a power cut damages it, it counts as lost.
 func (c *Cache) write(source string, state sourceState, before []byte) error {
 	raw, err := store.Encoding.Marshal(state)
 	if err != nil || bytes.Equal(raw, before) {
@@ -246,6 +251,8 @@ func replaceFile(file, temp string, data []byte) error {
 	return os.Rename(temp, file)
 }
 
+// file returns the path of the file with the state of a source. Its name is a hash, because a source may contain
+// slashes.
 func (c *Cache) file(source string) string {
 	return filepath.Join(c.Dir, fmt.Sprintf("%.16x", sha256.Sum256([]byte(source))))
 }

@@ -93,21 +93,25 @@ type directory struct {
 	subtree chunk.ID
 }
 
+// arrival is an entry that is new or changed in the fresh backup. A gone file may have moved there.
 type arrival struct {
 	path    string
 	entry   tree.Entry
-	newName bool
+	newName bool // the old backup has no entry of this name
 }
 
-// comparedDir is a directory, and what it means for the files in it.
+// comparedDir is a directory, with the properties that all files below it inherit.
 type comparedDir struct {
 	path     string
-	counted  bool
-	absent   bool
-	vanished string
+	counted  bool   // its files count for a loss, because no program manages it; see [Gone]
+	absent   bool   // its gone files are [Absent]
+	vanished string // the highest directory at or above it that the new backup lacks; "": none
 }
 
+// run fills c.gone and c.arrivals. First it walks both backups from the top, and compares the entries of equal paths.
+// Then it looks for files that ransomware has encrypted under a new name, because the walk takes them for deleted.
 func (c *comparison) run(ctx context.Context) error {
+	// The files at the top count for a loss. If another machine made the old backup, all gone files are absent.
 	top := comparedDir{path: "/", counted: true, absent: c.inherited}
 	if err := c.dir(ctx, top, &c.old.Root, &c.fresh.Root); err != nil {
 		return err
@@ -115,13 +119,16 @@ func (c *comparison) run(ctx context.Context) error {
 	return c.findRenamed(ctx)
 }
 
-// dir compares the directory old with the entry fresh, which may be nil or of another type.
+// dir compares the directory old with the entry fresh, which may be nil or of another type. It works out whether the
+// gone files in it are counted or absent, reads both lists of entries, and compares them.
 func (c *comparison) dir(ctx context.Context, at comparedDir, old, fresh *tree.Entry) error {
 	unchanged := isDir(fresh) && c.old.Key == c.fresh.Key && old.Subtree == fresh.Subtree
 	if unchanged || !c.enters(at.path, old) {
 		return nil
 	}
 
+	// The files of a disk that is no longer mounted are absent. The source itself is never managed, whatever its name
+	// is.
 	if at.path != "/" {
 		mountGone := old.Flags&tree.Mounted != 0 && (!isDir(fresh) || fresh.Flags&tree.Mounted == 0)
 		at.absent = at.absent || (mountGone && !c.mountsMayGo)
@@ -134,6 +141,8 @@ func (c *comparison) dir(ctx context.Context, at comparedDir, old, fresh *tree.E
 		return nil
 	}
 
+	// Read the entries, unless the scan has noted their differences. The fresh entries come first: if they show a
+	// working tree of Git, the old ones may not be needed.
 	var err error
 	olds, news, known := c.known.between(old, fresh)
 	if !known {
@@ -156,7 +165,8 @@ func (c *comparison) dir(ctx context.Context, at comparedDir, old, fresh *tree.E
 	return c.entries(ctx, at, olds, news, c.hides(at, old, fresh, olds, news))
 }
 
-// hides reports whether the entries that a directory has lost are out of reach, and not deleted.
+// hides reports whether the entries that a directory has lost are out of reach, and not deleted. It asks c.hidden only
+// if so many entries have vanished that they would open a loss.
 func (c *comparison) hides(at comparedDir, old, fresh *tree.Entry, olds, news []tree.Entry) bool {
 	if c.hidden == nil || !at.counted || !isDir(fresh) {
 		return false
@@ -190,7 +200,8 @@ func countVanished(olds, news []tree.Entry) (n uint64) {
 	return n
 }
 
-// enters reports whether the comparison must look at an old directory.
+// enters reports whether the comparison must look at an old directory. It records the directory in c.compared, so that
+// later comparisons skip the same state of it.
 func (c *comparison) enters(dir string, old *tree.Entry) bool {
 	if c.visits != nil && !c.visits(dir) {
 		return false
@@ -205,6 +216,7 @@ func (c *comparison) enters(dir string, old *tree.Entry) bool {
 	return !again
 }
 
+// skips reports whether a directory can have no gone files that the caller wants.
 func (c *comparison) skips(at comparedDir) bool { return c.onlyCounted && !at.counted && !at.absent }
 
 // managedNames are directories in which programs create and delete many files.
@@ -238,18 +250,21 @@ func contains(entries []tree.Entry, name string) bool {
 	return found
 }
 
-// entry compares the two entries of a name in a directory. One of them may be nil.
+// entry compares the two entries of a name in a directory. One of them may be nil. It records fresh in c.arrivals if it
+// is new or changed, descends into a directory, and records old in c.gone if fresh does not have its content.
 func (c *comparison) entry(ctx context.Context, in comparedDir, old, fresh *tree.Entry) error {
 	switch {
 	case fresh != nil && fresh.Flags&tree.Missing != 0:
 		// The file is there, but cannot be read. The backup reports this itself.
 		return nil
 	case old == nil || old.Flags&tree.Missing != 0:
+		// The old backup has no content that could be gone.
 		if fresh != nil {
 			c.arrive(in, fresh, old == nil)
 		}
 		return nil
 	case old.Type == tree.Dir && (old.Count > 0 || fresh != nil):
+		// The entries of a directory go one by one. Only a deleted empty directory is itself gone, below.
 		if fresh != nil && fresh.Type != tree.Dir {
 			c.arrive(in, fresh, false)
 		}
@@ -259,6 +274,7 @@ func (c *comparison) entry(ctx context.Context, in comparedDir, old, fresh *tree
 		return nil
 	}
 
+	// old was replaced or deleted.
 	if fresh != nil {
 		c.arrive(in, fresh, false)
 	}
@@ -279,7 +295,7 @@ func (c *comparison) entry(ctx context.Context, in comparedDir, old, fresh *tree
 	return nil
 }
 
-// isStale reports whether an earlier version stands in for the file old.
+// isStale reports whether fresh is an earlier version of the file old, and c.tooOld says that the newer one is missed.
 func (c *comparison) isStale(name string, old, fresh *tree.Entry) bool {
 	isEarlierVersion := hasContent(old) && hasContent(fresh) && !hasNoise(fresh) && Older(fresh.Mtime, old.Mtime)
 	return isEarlierVersion && c.tooOld != nil && c.tooOld(name, fresh.Mtime)
@@ -289,7 +305,8 @@ func (c *comparison) arrive(in comparedDir, e *tree.Entry, newName bool) {
 	c.arrivals = append(c.arrivals, arrival{path: tree.Join(in.path, e.Name), entry: *e, newName: newName})
 }
 
-// same reports whether fresh has the content of old, which is no directory.
+// same reports whether fresh has the content of old, which is no directory. With different keys, the ids of the chunks
+// cannot be compared, so the size and the time decide.
 func (c *comparison) same(old, fresh *tree.Entry) bool {
 	if old.Type != fresh.Type || old.Size != fresh.Size || hasNoise(old) != hasNoise(fresh) {
 		return false
@@ -303,7 +320,8 @@ func (c *comparison) same(old, fresh *tree.Entry) bool {
 // Older reports whether the time a is clearly before b. FAT rounds times to two seconds.
 func Older(a, b tree.Time) bool { return a.Sec < b.Sec-2 }
 
-// kindOf says how the entry old has gone. fresh is the entry that has its name now, or nil.
+// kindOf says how the entry old has gone. fresh is the entry that has its name now, or nil. absent means that the user
+// cannot have removed old. Then a missing or older file makes old absent, but a newer file is an ordinary edit.
 func kindOf(old, fresh *tree.Entry, absent bool) Kind {
 	// After ransomware, the sound version of a file is the older one.
 	repaired := hasNoise(old) && hasContent(fresh) && !hasNoise(fresh)
@@ -340,6 +358,7 @@ func (c *comparison) findRenamed(ctx context.Context) error {
 		return nil
 	}
 
+	// A possible victim is a deleted file with sound content, in a directory with new noise.
 	moved := newSearch(c.fresh.Key)
 	victims := make(map[string][]*Gone) // by directory
 	for i := range c.gone {
@@ -357,6 +376,7 @@ func (c *comparison) findRenamed(ctx context.Context) error {
 		return err
 	}
 
+	// A file whose content has arrived under another path has only moved.
 	for dir, files := range victims {
 		files = slices.DeleteFunc(files, func(g *Gone) bool { return moved.has(g.content) })
 		pairUp(files, noise[dir])
@@ -373,17 +393,18 @@ func (c *comparison) newNoise() map[string][]string {
 		missing[g.Path] = g.missing
 	}
 
-	var fresh []*arrival
+	var candidates []*arrival
 	for i := range c.arrivals {
 		a := &c.arrivals[i]
 		if hasNoise(&a.entry) && (a.newName || missing[strings.TrimSuffix(a.path, path.Ext(a.path))]) {
-			fresh = append(fresh, a)
+			candidates = append(candidates, a)
 		}
 	}
-	if len(fresh) == 0 {
+	if len(candidates) == 0 {
 		return nil
 	}
 
+	// Noise that the old backup had under another name has only moved, and is not new.
 	departed := make(map[content]bool)
 	for _, g := range c.gone {
 		for _, mark := range g.content.marks(c.fresh.Key) {
@@ -392,7 +413,7 @@ func (c *comparison) newNoise() map[string][]string {
 	}
 
 	noise := make(map[string][]string)
-	for _, a := range fresh {
+	for _, a := range candidates {
 		marks := contentOf(&a.entry, c.fresh.Key).marks(c.old.Key)
 		if !slices.ContainsFunc(marks, func(mark content) bool { return departed[mark] }) {
 			dir := path.Dir(a.path)
@@ -419,6 +440,7 @@ func pairUp(files []*Gone, noise []string) {
 		}
 	}
 
+	// The other files get the remaining noise, in the order of the paths.
 	next := 0
 	for _, g := range files {
 		for next < len(noise) && taken[next] {

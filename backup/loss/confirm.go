@@ -15,9 +15,14 @@ const diskSearch = 30 * time.Second
 // confirmed reports whether the list is still alarming after a thorough search for its files. A comparison sees only
 // the directories that have changed, and it may have seen only half of a move. The search costs as much as a scan, so
 // it runs only before a loss opens.
+//
+// It looks in the new backup, then in the backups of the other sources, and last on the disks. It updates the list with
+// what it finds.
 func (j *Judgment) confirmed(ctx context.Context) bool {
 	o := &j.watch.options
 	l := j.state.List
+
+	// A file that backups leave out now is not gone.
 	if o.LeftOut != nil {
 		l = slices.DeleteFunc(l, func(i item) bool { return i.Missing && o.LeftOut(string(i.Path)) })
 	}
@@ -31,6 +36,8 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 	l = slices.DeleteFunc(l, func(i item) bool { return i.Kind == Deleted && copies.has(i.Content) })
 
 	j.state.List = l
+
+	// The further searches look only for deleted files, so they cannot clear garbled or absent ones.
 	opensAnyway := j.ransomware() || j.tally().absent > 0
 	if opensAnyway || !j.alarming() {
 		return opensAnyway
@@ -49,14 +56,19 @@ func copyOf(c content, key Key) content { return content{Key: key, Size: c.Size,
 
 // findOnDisk returns the paths of those deleted files that were moved or copied to a place which no backup has seen
 // yet. present are the backups that lack their contents.
+//
+// It reads no content. A moved file is recognised by [content.marks], and a copy by its name and size. The search ends
+// after diskSearch, with what it has found until then.
 func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Side) map[string]bool {
+	// byMarks finds moved files. copied has a key for each wanted copy, and its value becomes true when the copy is
+	// seen.
 	var mu sync.Mutex
-	s := newSearch(onDisk)
+	byMarks := newSearch(onDisk)
 	copied := make(map[content]bool)
 	keys := make(map[Key]bool)
 	written := make(map[content]int64) // the time of the original, in Unix seconds
 	for _, g := range deleted {
-		s.want(g.content)
+		byMarks.want(g.content)
 		copied[copyOf(g.content, g.content.Key)] = false
 		written[copyOf(g.content, g.content.Key)] = g.content.Mtime.Sec
 		keys[g.content.Key] = true
@@ -76,7 +88,7 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 		j.watch.options.OnDisk(ctx, func(e *tree.Entry) {
 			mu.Lock()
 			defer mu.Unlock()
-			s.see(e.Name, e)
+			byMarks.see(e.Name, e)
 			for key := range keys {
 				c := copyOf(contentOf(e, onDisk), key)
 				_, wanted := copied[c]
@@ -95,7 +107,7 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 	defer mu.Unlock()
 	moved := make(map[string]bool)
 	for _, g := range deleted {
-		moved[g.Path] = g.content.Size > 0 && (copied[copyOf(g.content, g.content.Key)] || s.has(g.content))
+		moved[g.Path] = g.content.Size > 0 && (copied[copyOf(g.content, g.content.Key)] || byMarks.has(g.content))
 	}
 	return moved
 }

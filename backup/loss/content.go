@@ -59,6 +59,7 @@ type search struct {
 
 func newSearch(key Key) *search { return &search{key: key, found: make(map[content][]string)} }
 
+// want adds a content to look for. Call it before the search sees any file.
 func (s *search) want(c content) {
 	s.otherKeys = s.otherKeys || c.Key != s.key
 	for _, mark := range c.marks(s.key) {
@@ -74,11 +75,12 @@ func (s *search) lookIn(ctx context.Context, b Side) error {
 	return b.eachFile(ctx, "/", &b.Root, s.see)
 }
 
-// see examines one file.
+// see examines one file, and records its path under each of its marks that is wanted.
 func (s *search) see(name string, e *tree.Entry) {
 	c := contentOf(e, s.key)
 	marks := c.marks(s.key)
 	if s.otherKeys {
+		// All other keys give the same marks, so the inverted key stands for them.
 		marks = append(marks, c.marks(^s.key)...)
 	}
 
@@ -100,4 +102,5 @@ func (s *search) hasAt(c content, fits func(name string) bool) bool {
 	return false
 }
 
+// has reports whether the search has seen a wanted content at any path.
 func (s *search) has(c content) bool { return s.hasAt(c, func(string) bool { return true }) }

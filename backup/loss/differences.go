@@ -20,7 +20,7 @@ type differences struct {
 	dirs map[[2]chunk.ID][2][]tree.Entry // old and fresh
 }
 
-// add notes two states of a directory.
+// add notes the entries that matter in two states of a directory. It notes nothing if there are too many.
 func (d *differences) add(old, fresh tree.Listing) {
 	var olds, news []tree.Entry
 	for before, now := range tree.Pairs(old.Entries, fresh.Entries) {
@@ -52,7 +52,8 @@ func (d *differences) add(old, fresh tree.Listing) {
 	d.dirs[[2]chunk.ID{old.ID, fresh.ID}] = [2][]tree.Entry{olds, news}
 }
 
-// matters reports whether a comparison must see the two entries of one name.
+// matters reports whether a comparison must see the two entries of one name. It must see .git even if that is
+// unchanged, to recognise a working tree.
 func matters(old, fresh *tree.Entry) bool {
 	sameKind := old.Type == fresh.Type && old.Flags == fresh.Flags
 	sameContent := old.Size == fresh.Size && old.Subtree == fresh.Subtree && slices.Equal(old.Content, fresh.Content)

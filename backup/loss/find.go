@@ -48,7 +48,8 @@ type Found struct {
 	Complete bool   // false: a backup of the loss is not here, so the lists may lack files
 }
 
-// Resolved reports whether so few files remain that the loss is over.
+// Resolved reports whether so few files remain that the loss is over. They must all be merely deleted: one garbled or
+// absent file keeps the loss open.
 func (f Found) Resolved() bool {
 	serious := func(file File) bool { return file.Kind != Deleted }
 	return f.Complete && len(f.Lost) < few && !slices.ContainsFunc(f.Lost, serious)
@@ -60,6 +61,7 @@ func (f Found) Dir() string {
 		return "/"
 	}
 
+	// The list is sorted, so a directory that contains the first and the last file contains all.
 	dir := path.Dir(f.Lost[0].Path)
 	for !within(dir, f.Lost[len(f.Lost)-1].Path) {
 		dir = path.Dir(dir)
@@ -89,13 +91,16 @@ const sameRound = time.Hour
 // Find computes the lost files: the counted files of all backups of the loss that q.Now has as deleted, garbled or
 // absent. If it cannot read a backup, it returns the files of the others, and an error.
 func Find(ctx context.Context, q Query) (Found, error) {
-	everything := q.Now.Time.IsZero()
-	if !everything && !q.Now.Order().After(q.Loss.From) {
+	// q.Now has no time if it comes from [Side.Empty]. Otherwise, it has lost nothing unless it follows the last good
+	// backup.
+	lacksAll := q.Now.Time.IsZero()
+	if !lacksAll && !q.Now.Order().After(q.Loss.From) {
 		return Found{Complete: true}, nil
 	}
 
+	// Take the backups of folders before q.Now, and find the last good one among them.
 	backups := slices.DeleteFunc(slices.Clone(q.Backups), func(b Side) bool {
-		return b.Single || (!everything && !b.Order().Before(q.Now.Order()))
+		return b.Single || (!lacksAll && !b.Order().Before(q.Now.Order()))
 	})
 	sortSides(backups)
 	byOrder := func(b Side, t time.Time) int { return b.Order().Compare(t) }
@@ -141,21 +146,23 @@ func sortSides(all []Side) {
 	slices.SortFunc(all, func(a, b Side) int { return snapshot.OldestFirst(a.Snapshot, b.Snapshot) })
 }
 
-// finder compares each backup of a loss with the present one.
+// finder compares each backup of a loss with the present one, Query.Now. The backups of a loss reach from the last good
+// one (Loss.From) to Loss.To. Gone files that are not counted are collected, too; see [Gone] and [Found].
 type finder struct {
 	*Query
-	files    map[string]*File  // the best version of each gone file, by path
-	edited   map[string]bool   // counted files that have a new version
-	original map[string]bool   // gone files that the last good backup has
-	noise    map[string]string // for each file with noise under a new name, the file that it has replaced
-	steps    []*comparison     // of the backups of the loss
-	failed   error
+	files       map[string]*File  // the best version of each gone file, by path
+	edited      map[string]bool   // counted files that have a new version
+	original    map[string]bool   // gone files that the last good backup has
+	noise       map[string]string // for each file with noise under a new name, the file that it has replaced
+	comparisons []*comparison     // of each backup of the loss with the present one
+	failed      error
 
 	// takenVersions calls [finder.taken] at most once. Few losses need it.
 	takenVersions func() map[string]tree.Time
 }
 
-// find examines backups that begin with the last good one. They are sorted, oldest first.
+// find collects the files of backups that q.Now has lost, each in its best version. backups are sorted, oldest first,
+// and begin with the last good one.
 func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 	if len(backups) == 0 {
 		return Found{}, nil
@@ -202,6 +209,7 @@ func (f *finder) taken(ctx context.Context, backups []Side) map[string]tree.Time
 		return nil
 	}
 
+	// Compare each backup with the next one, because a file may have come back before the present backup.
 	taken := make(map[string]tree.Time)
 	for i, next := range backups[1:] {
 		c := &comparison{old: backups[i], fresh: next, inherited: backups[i].History != next.History}
@@ -227,7 +235,8 @@ func (f *finder) olderThanTaken(name string, mtime tree.Time) bool {
 	return taken == nil || (wasTaken && Older(mtime, newest))
 }
 
-// isSound reports whether the old version of a gone file is worth a restore.
+// isSound reports whether the old version of a gone file is worth a restore. It is not if it is empty, or if it is
+// noise in a loss by ransomware.
 func (f *finder) isSound(g Gone) bool { return g.content.Size > 0 && !(g.noise && f.Loss.Garbled) }
 
 // compareAll calls use for the gone files of each backup except the first.
@@ -267,7 +276,8 @@ func lastBegin(backups []Side) time.Time {
 // inherited reports whether the files that only b has are absent, because an earlier machine has made b.
 func (f *finder) inherited(b Side) bool { return f.Loss.Absent && b.History != f.Now.History }
 
-// compare returns the files of b that are gone now. visits and compared are as in [comparison].
+// compare returns the files of b that are gone now. visits and compared are as in [comparison]. After an error, it
+// returns the files found so far, and keeps the first error in f.failed.
 func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, compared map[directory]bool) []Gone {
 	c := &comparison{
 		old:         b,
@@ -284,7 +294,8 @@ func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, 
 		c.tooOld = func(string, tree.Time) bool { return true }
 	}
 
-	// Only the backup that opened the loss could ask the disk.
+	// Only the backup that opened the loss could ask the disk whether files are hidden. Here, the times of the
+	// directory decide, because a deletion would have changed them.
 	if f.Loss.Absent {
 		c.hidden = func(_ string, old, fresh *tree.Entry) bool {
 			return old.Mtime == fresh.Mtime && old.Ctime == fresh.Ctime
@@ -296,15 +307,18 @@ func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, 
 		f.failed = fmt.Errorf("comparing backup %.8s: %w", b.ID, err)
 	}
 
+	// Keep the comparisons of the backups of the loss, because withoutMoved needs their arrivals. For these backups,
+	// visits is nil.
 	gone := c.gone
 	c.gone = nil
 	if visits == nil {
-		f.steps = append(f.steps, c)
+		f.comparisons = append(f.comparisons, c)
 	}
 	return gone
 }
 
-// add records a gone file of a backup that belongs to the loss.
+// add records a gone file of a backup that belongs to the loss. An edited file is only noted for Found.Edited. If
+// several backups have the file, the best version and the most serious kind stay.
 func (f *finder) add(g Gone, in Side) {
 	if g.Kind == Edited {
 		sound := !g.noise || f.original[g.Path]
@@ -384,6 +398,8 @@ func (f *finder) result(ctx context.Context) (Found, error) {
 	var found Found
 	found.Lost, found.Along = f.classify(files, copies)
 
+	// back contains the paths that a restore brings back. Only their noise must move away, and they do not count as
+	// edited.
 	back := make(map[string]bool)
 	for _, file := range slices.Concat(found.Lost, found.Along) {
 		back[file.Path] = true
@@ -401,7 +417,9 @@ func (f *finder) result(ctx context.Context) (Found, error) {
 	return found, err
 }
 
-// classify returns those of files that are lost, and those that went along with them. copies is as in withoutMoved.
+// classify returns those of files that are lost, and those that went along with them. A counted file is lost, unless it
+// was deleted and copies has found its content in the present backup. Any other file goes along if it is absent, was
+// garbled by ransomware, or was deleted in the same [Gone.scope] as a lost file.
 func (f *finder) classify(files []File, copies *search) (lost, along []File) {
 	var rest []File
 	scopes := make(map[string]bool)
@@ -429,38 +447,47 @@ func (f *finder) classify(files []File, copies *search) (lost, along []File) {
 // scope returns the deepest directory above the file that is still there. Entries with the same scope went together.
 func (g *Gone) scope() string { return path.Dir(cmp.Or(g.vanished, g.Path)) }
 
-// missed reports whether the user may want a gone file back.
+// missed reports whether the user may want a gone file back. She does not want noise that ransomware has written during
+// the loss, or a file that backups leave out now.
 func (f *finder) missed(file *File) bool {
 	byRansomware := f.Loss.Garbled && file.noise && file.Kind != Absent && !f.original[file.Path]
 	leftOut := file.missing && f.LeftOut != nil && f.LeftOut(file.Path)
 	return !byRansomware && !leftOut
 }
 
-// withoutMoved removes the counted files that have moved, inside the source or to another one. Programs write equal
-// files all the time, so uncounted ones stay. copies knows which of the remaining files the source has had twice.
+// withoutMoved returns files without those that have only moved. A file has moved if its content has arrived at a path
+// in the present backup, or if it was deleted and another source has its content.
+//
+// copies tells which deleted files have their content anywhere in the present backup. For a file that has not moved,
+// this is a second copy that was there before. After an error, both results are usable, but may miss moves and copies.
 func (f *finder) withoutMoved(ctx context.Context, files []File) (_ []File, copies *search, err error) {
-	moved := newSearch(f.Now.Key)
+	arrived := newSearch(f.Now.Key)
 	copies = newSearch(f.Now.Key)
 	if len(files) == 0 {
 		return nil, copies, nil
 	}
 
+	// Say which contents to look for.
 	var deleted []*Gone
 	for i := range files {
-		moved.want(files[i].content)
+		arrived.want(files[i].content)
 		if files[i].Kind == Deleted {
 			copies.want(files[i].content)
 			deleted = append(deleted, &files[i].Gone)
 		}
 	}
-	for _, step := range f.steps {
-		err = errors.Join(err, step.eachArrival(ctx, moved.see))
+
+	// Look in the new and changed files of the present backup, then in all its files, and then in the other sources.
+	for _, compared := range f.comparisons {
+		err = errors.Join(err, compared.eachArrival(ctx, arrived.see))
 	}
 	err = errors.Join(err, copies.lookIn(ctx, f.Now))
 	elsewhere := findElsewhere(ctx, f.Now, f.Elsewhere, deleted)
 
+	// Only counted files are removed. The others mostly belong to programs, which write equal files all the time, so an
+	// equal content does not prove a move. A garbled file always stays, because noise has taken its place.
 	files = slices.DeleteFunc(files, func(file File) bool {
-		return file.Counted && file.Kind != Garbled && (moved.has(file.content) || elsewhere[file.Path])
+		return file.Counted && file.Kind != Garbled && (arrived.has(file.content) || elsewhere[file.Path])
 	})
 	return files, copies, err
 }

@@ -45,7 +45,7 @@ func (j *Judgment) lastComplete(backups []Side) Side {
 // fromEarlierMachine reports whether an earlier machine has made b.
 func (j *Judgment) fromEarlierMachine(b Side) bool { return b.History != j.now.History }
 
-// inherited reports whether b is foreign, and this machine may never have had its files.
+// inherited reports whether an earlier machine has made b, and this machine may never have had its files.
 func (j *Judgment) inherited(b Side) bool {
 	return j.fromEarlierMachine(b) && j.watch.repo.Inherited(b.Snapshot)
 }
@@ -64,6 +64,7 @@ func (j *Judgment) Judge(ctx context.Context) error {
 		return nil
 	}
 
+	// Bring the list of gone files up to date.
 	j.state.List = slices.DeleteFunc(j.state.List, func(i item) bool { return i.expired(s.Order()) })
 	if j.previous.Snapshot != nil && j.hasAllFiles() {
 		j.comparePrevious(ctx)
@@ -72,6 +73,7 @@ func (j *Judgment) Judge(ctx context.Context) error {
 		j.compareInherited(ctx)
 	}
 
+	// Decide from the list whether to set a pin, and whether the loss opens, stays or closes.
 	alarm := j.alarming() && j.confirmed(ctx)
 	j.pin(alarm)
 	switch {
@@ -90,8 +92,8 @@ func (j *Judgment) Judge(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// seen returns the order of the last complete backup of an earlier history whose files this machine has had, or has
-// missed.
+// seen returns the value for [snapshot.Snapshot.Seen]: the order of the last complete backup of an earlier machine that
+// this machine has restored, or has compared with its files.
 func (j *Judgment) seen() time.Time {
 	seen := j.watch.repo.Reconciled(j.now.Source)
 	for _, b := range j.known {
@@ -107,6 +109,7 @@ func (j *Judgment) seen() time.Time {
 	return seen
 }
 
+// off reports whether the snapshot is not judged: the options say so, or it has only a single file.
 func (j *Judgment) off() bool { return j.watch.options.Off || j.now.Single }
 
 // overtaken reports whether a backup to another target began later, and has been judged already.
@@ -116,7 +119,8 @@ func (j *Judgment) overtaken() bool {
 	return j.state.Loss.To.After(order) || (last != nil && last.Order.After(order))
 }
 
-// repeatLoss gives an overtaken snapshot the part of the last loss that is not later than the snapshot.
+// repeatLoss gives an overtaken snapshot the part of the last loss that is not later than the snapshot. If the user
+// accepts the losses, it first closes a loss that the snapshot covers.
 func (j *Judgment) repeatLoss() {
 	s := j.now.Snapshot
 	if j.watch.options.Accept && !s.Incomplete && !j.state.Loss.To.After(s.Order()) {
@@ -146,6 +150,8 @@ func (j *Judgment) comparePrevious(ctx context.Context) {
 		return
 	}
 
+	// The previous backup cannot be read. Fall back on the last backup here, unless a loss was opened or closed after
+	// it.
 	old := j.lastComplete(j.here)
 	if old.Snapshot == nil || j.now.Incomplete || j.state.Loss.To.After(old.Order()) {
 		return
@@ -156,6 +162,7 @@ func (j *Judgment) comparePrevious(ctx context.Context) {
 		return
 	}
 
+	// Take only the garbled files. For the others, compare has added the difference of the totals.
 	listed := make(map[string]bool)
 	for _, i := range j.state.List {
 		listed[string(i.Path)] = true
@@ -268,7 +275,8 @@ func (j *Judgment) ransomware() bool {
 	return garbled >= few || (garbled > 0 && last.Open() && last.Garbled)
 }
 
-// alarming reports whether the list is large enough for a loss.
+// alarming reports whether the list is large enough for a loss. It is if half of the source or many personal files were
+// deleted, if any file is absent, or after ransomware. list.go has the limits.
 func (j *Judgment) alarming() bool {
 	t := j.tally()
 	half := t.deleted >= few && 2*t.deleted >= t.of
@@ -283,7 +291,8 @@ func (j *Judgment) involved() func(item) bool {
 	return func(i item) bool { return ransomware || i.recent(j.now.Order()) }
 }
 
-// pin sets the pin of the snapshot, if the list needs one.
+// pin sets the pin of the snapshot, if the list needs one. An alarm always needs one, and many gone files need one a
+// day. The pin begins at the earliest of the backups that last had an involved file.
 func (j *Judgment) pin(alarm bool) {
 	s := j.now.Snapshot
 	many := j.tally().recent >= manyGone && !j.watch.options.Often
@@ -376,6 +385,8 @@ func (j *Judgment) Repeats(parent *snapshot.Snapshot) bool {
 }
 
 // Commit records the judgment. published is false if the snapshot was dropped, because it repeats its parent.
+//
+// It saves the state in the cache, and marks the inherited backups that were compared.
 func (j *Judgment) Commit(published bool) {
 	if j.off() {
 		return
@@ -385,7 +396,8 @@ func (j *Judgment) Commit(published bool) {
 	state := j.state
 	switch {
 	case s.Incomplete || j.overtaken():
-		// The complete snapshot of a checkpoint's run is compared with the same backup again, so the list must stay.
+		// With a nil Last, the cache keeps its own last backup and list; see [sourceState.merge]. The list must not
+		// change, because the complete snapshot of a checkpoint's run is compared with the same backup again.
 		state.Last = nil
 		state.List = nil
 	case published:

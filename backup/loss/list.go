@@ -44,6 +44,7 @@ func isPersonal(g Gone, now time.Time) bool {
 // [snapshot.Snapshot.Order].
 type list []item
 
+// item is a gone file in a [list].
 type item struct {
 	Path     []byte    `cbor:"1,keyasint"`
 	Kind     Kind      `cbor:"2,keyasint"`
@@ -71,6 +72,7 @@ func newItem(g Gone, old, fresh Side) item {
 	}
 }
 
+// recent reports whether the file went in the last hour.
 func (i item) recent(now time.Time) bool { return now.Sub(i.Went) <= goneStays }
 
 // expired reports whether the file has been in the list for long enough.
@@ -100,6 +102,8 @@ func (l list) update(ctx context.Context, c *comparison, gone []Gone) (list, err
 
 	// Compared with the backup of another machine, files seem to arrive that have been here for long.
 	mayReturn := !c.inherited
+
+	// If a sound file has arrived at a listed path, the listed file counts only as edited.
 	err := c.eachArrival(ctx, func(name string, e *tree.Entry) {
 		arrived.see(name, e)
 		if i, ok := listed[name]; ok && mayReturn && !hasNoise(e) {
@@ -111,11 +115,15 @@ func (l list) update(ctx context.Context, c *comparison, gone []Gone) (list, err
 		return l, err
 	}
 
+	// A listed file has returned if its content has arrived at any path.
 	for name, i := range listed {
 		if mayReturn && arrived.has(i.Content) {
 			delete(listed, name)
 		}
 	}
+
+	// Add the files that have gone now. A garbled file keeps its item, which names the last backup with a sound
+	// version.
 	for _, g := range gone {
 		moved := g.Kind != Garbled && arrived.has(g.content)
 		if listed[g.Path].Kind != Garbled && !moved {

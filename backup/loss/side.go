@@ -1,6 +1,9 @@
 // Package loss notices that many files of a source are gone, and finds them in older backups.
 //
-// A file is gone if noise has replaced it, or if its content is nowhere in the new backup. [Compare] lists such files.
+// A file is gone if noise has replaced it, or if its content is nowhere in the new backup. Noise is content that looks
+// encrypted; see [tree.IsNoise]. [Compare] lists such files. Only counted files can be lost: these are roughly the
+// user's own files, as opposed to those that programs manage; see [Gone].
+//
 // An accident or an attack may be spread over many small backups, so a [Watch] adds them up. It sets pins, which keep
 // backups, and it opens and closes the [snapshot.Loss] of a source. [Find] computes the files of an open loss.
 //
@@ -31,7 +34,7 @@ type Side struct {
 // same content.
 type Key uint64
 
-// KeyOf returns the Key of a repository.
+// KeyOf returns the Key of a repository. It is a part of the id that the repository gives to empty data.
 func KeyOf(st *store.Store) Key {
 	id := st.Sum(nil)
 	return Key(binary.LittleEndian.Uint64(id[:]))

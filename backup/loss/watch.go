@@ -145,6 +145,8 @@ func (w *Watch) Begin(ctx context.Context, s *snapshot.Snapshot, cached func(chu
 	j.state.Ahead = s.Order().Sub(s.Time)
 
 	j.previous = j.lastComplete(j.known)
+
+	// The state may know a later backup at another target.
 	last := j.state.Last.snapshot(s.History)
 	if last != nil && (j.previous.Snapshot == nil || last.Order().After(j.previous.Order())) {
 		j.previous = Side{Snapshot: last, Key: j.state.Last.Key, Node: w.node}
