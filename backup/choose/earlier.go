@@ -17,7 +17,8 @@ import (
 // disk with the last backup was in a drawer. And if a backup cannot read a path, it copies the entries from the
 // previous backup in its own repository, which may be old.
 
-// noteUnseen adds a gap if an earlier machine made a backup that the next machine has never compared with its files.
+// noteUnseen adds a gap if an earlier machine made a backup that the next machine has never compared with its files. It
+// examines the last complete backup of each earlier machine, and the checkpoints after it.
 func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 	if !p.Backup.OnDisk() {
 		return
@@ -100,6 +101,7 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 		return
 	}
 
+	// If p lacks the path, the user may have deleted it. That is a gap only if some of its files never arrived here.
 	for _, path := range paths {
 		_, err := partIn(ctx, p.Backup, path)
 		deletedSince := errors.Is(err, snapshot.ErrNoPath)
@@ -112,30 +114,36 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 	}
 }
 
-// neverArrived reports whether b has a file in path that last has missed, and that no backup after last has either.
-// If b is damaged, it may have one. If it is offline and not in the cache, noteUnseen decides about its gap.
+// neverArrived reports whether b has a file in path that last has missed, and that no backup after last has either. The
+// backup last is the final one of an earlier machine, and could not read path. The same machine has made b, in another
+// repository.
+//
+// If b is damaged, it may have such a file. If it is offline and not in the cache, noteUnseen decides about its gap.
 func (c *chooser) neverArrived(ctx context.Context, b, last Backup, path string) bool {
-	added, err := readState(ctx, b, path)
+	missed, err := readState(ctx, b, path)
 	if err != nil {
 		return b.Offline == ""
 	}
 
 	// Each other backup counts as empty if it cannot be read, which is the safe side.
 	kept, _ := readState(ctx, last, path)
-	if !added.changed.After(kept.changed) {
-		maps.DeleteFunc(added.files, func(name string, _ version) bool { return !kept.neverSaved(name) })
+
+	// Unless b shows a later state than last, only the files that last could never read are missed.
+	if !missed.changed.After(kept.changed) {
+		maps.DeleteFunc(missed.files, func(name string, _ version) bool { return !kept.neverSaved(name) })
 	}
 
+	// Strike out the files that last or a later backup has.
 	for _, next := range c.usable {
-		if len(added.files) == 0 || last.after(next) {
+		if len(missed.files) == 0 || last.after(next) {
 			break
 		}
 		has, _ := readState(ctx, next, path)
 		for name := range has.files {
-			delete(added.files, name)
+			delete(missed.files, name)
 		}
 	}
-	return len(added.files) > 0
+	return len(missed.files) > 0
 }
 
 // newestElsewhere returns the newest backup of the source of own in each other repository. all is sorted, newest first.
@@ -151,6 +159,7 @@ func newestElsewhere(all []Backup, own Backup) (others []Backup) {
 
 // keptPaths returns the outermost paths in p whose entries come from an earlier backup, or have no content.
 func keptPaths(ctx context.Context, p Part) (paths []string, err error) {
+	// If the path itself or a directory above it was kept, all of p is old.
 	for dir := p.Path; Within(p.Backup.Covers(), dir); dir = filepath.Dir(dir) {
 		above, err := partIn(ctx, p.Backup, dir)
 		if err != nil {
@@ -164,6 +173,7 @@ func keptPaths(ctx context.Context, p Part) (paths []string, err error) {
 		}
 	}
 
+	// Walk visits a directory before its entries, so only the last path in the list can contain the next one.
 	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e snapshot.Entry) error {
 		path := filepath.Join(p.Backup.Top, name)
 		inLast := len(paths) > 0 && Within(paths[len(paths)-1], path)

@@ -139,6 +139,7 @@ func (c *chooser) beforeLeftOut(ctx context.Context, source, path string) Backup
 		return Backup{}
 	}
 
+	// The first candidate is the backup that the restore takes.
 	for i, b := range c.candidates(path) {
 		if c.hasLeftOut(ctx, b, path) {
 			if i == 0 {
@@ -183,6 +184,7 @@ func unsaved(newest Backup, backups []Backup) []string {
 // noteNewer adds a gap for each later backup that has newer files than p. Such a backup is a checkpoint, is offline, or
 // belongs to an outer source.
 func (c *chooser) noteNewer(ctx context.Context, p Part) {
+	// A series contains the backups of one source in one repository. Only its newest backup with the path is compared.
 	type series struct {
 		source string
 		repo   Lookup
@@ -240,6 +242,7 @@ func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, 
 		return 0, err
 	}
 
+	// Strike out the files that p has in the same version.
 	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e snapshot.Entry) error {
 		path := filepath.Join(p.Backup.Top, name)
 		later, ok := recent[path]
