@@ -22,6 +22,8 @@ func MapACL(name string, value []byte, users, groups func(uint32) uint32) []byte
 		return value
 	}
 
+	// The tag is in the first two bytes of an entry, and the id in the last four. Only the entries for a named user or
+	// group have an id.
 	out := append([]byte(nil), value[:aclHead]...)
 	for rest := value[aclHead:]; len(rest) > 0; rest = rest[aclEntry:] {
 		id := binary.LittleEndian.Uint32(rest[4:])

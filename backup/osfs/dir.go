@@ -28,6 +28,7 @@ type Dir struct {
 // maxOpen is how many unused directories of a tree stay open.
 const maxOpen = 200
 
+// pool contains the open directories below one top directory.
 type pool struct {
 	mu   sync.Mutex
 	open []*Dir
@@ -51,7 +52,7 @@ func Open(path string) (*Dir, error) {
 	return d, nil
 }
 
-// Dir opens a directory.
+// Dir opens the subdirectory with this name. It does not follow a symlink.
 func (d *Dir) Dir(name string) (*Dir, error) {
 	sub := &Dir{pool: d.pool, parent: d, name: name, fd: closed}
 	fd, err := sub.acquire()
@@ -67,7 +68,8 @@ func (d *Dir) Dir(name string) (*Dir, error) {
 	return sub, nil
 }
 
-// Close closes the directory. After the top is closed, directories below it cannot be used.
+// Close closes the directory. After the top is closed, directories below it cannot be used. A directory below the top
+// stays open while a call uses it.
 func (d *Dir) Close() error {
 	d.pool.mu.Lock()
 	defer d.pool.mu.Unlock()
@@ -101,7 +103,8 @@ func (d *Dir) release() {
 	d.pool.mu.Unlock()
 }
 
-// use opens d if it is closed. The pool is locked.
+// use returns the handle of d, and counts one more user. If d is closed, use opens it, and its closed parents, too. The
+// caller has locked the pool.
 func (d *Dir) use() (handle, error) {
 	if d.fd == closed {
 		if d.parent == nil {
@@ -160,6 +163,8 @@ func (e noName) Error() string { return e.err.Error() }
 
 // add adds an open directory. If too many directories are open, it closes one that was not used recently.
 func (p *pool) add(d *Dir) {
+	// This is the clock algorithm. The first turn may only clear the marks, so two turns are needed. If all directories
+	// are in use, the pool grows beyond maxOpen.
 	for tries := 2 * len(p.open); len(p.open) >= maxOpen && tries > 0; tries-- {
 		p.hand = (p.hand + 1) % len(p.open)
 		old := p.open[p.hand]

@@ -148,6 +148,7 @@ func (d *Dir) mountPoint(fd int, name string, st *unix.Stat_t) bool {
 		return e.IsMountPoint(uint64(st.Ino))
 	}
 
+	// A mount point has another device than its parent, unless it is a bind mount. mountRoot finds those.
 	up := d.dev
 	if name == "" {
 		var parent unix.Stat_t
@@ -232,6 +233,8 @@ func (d *Dir) Details(name string, e *tree.Entry) (err error) {
 	return err
 }
 
+// readlink returns the target of a symlink. A full buffer may mean that the target was cut off, so it tries a larger
+// one.
 func readlink(dirfd int, name string) (string, error) {
 	for size := 256; ; size *= 2 {
 		b := make([]byte, size)

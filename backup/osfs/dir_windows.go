@@ -81,6 +81,8 @@ func openat(dir handle, name string, access, disposition, options uint32) (handl
 	if isPathOrStream && dir != drives {
 		return closed, windows.ERROR_INVALID_NAME
 	}
+
+	// The kernel's name for the top of a drive is \??\C:\.
 	if dir == drives {
 		name = `\??\` + name + `\`
 	}
@@ -157,7 +159,8 @@ func reopenFollowing(dir handle, name string, access uint32, e *tree.Entry) (han
 	return h, nil
 }
 
-// isLink reports whether a reparse point stands for another name, as a symlink and a junction do.
+// isLink reports whether a reparse point stands for another name, as a symlink and a junction do. The bit is the one
+// that IsReparseTagNameSurrogate tests.
 func isLink(tag uint32) bool { return tag&0x20000000 != 0 }
 
 // reparseTag says what kind of reparse point an open file is; 0: none.
@@ -184,7 +187,8 @@ type basicInfo struct {
 // among them, because this bit has another meaning outside the listing of a directory.
 const inCloud = windows.FILE_ATTRIBUTE_RECALL_ON_DATA_ACCESS | windows.FILE_ATTRIBUTE_OFFLINE
 
-// fill describes an open file in e.
+// fill describes an open file in e. Windows has no Unix owners and modes, so the owner is unknown, and files and
+// directories get private modes.
 func fill(e *tree.Entry, h handle) error {
 	if h == drives {
 		e.Type = tree.Dir
@@ -240,6 +244,7 @@ func fill(e *tree.Entry, h handle) error {
 // sinceWindows is the time from 1601 to 1970, in seconds.
 const sinceWindows = 11644473600
 
+// timeOf converts a time of Windows, which counts units of 100 ns since 1601.
 func timeOf(t int64) tree.Time {
 	// The file system does not store this time.
 	if t == 0 {

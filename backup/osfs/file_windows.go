@@ -83,12 +83,13 @@ func (f *File) Sparse() {
 	_ = windows.DeviceIoControl(f.handle(), windows.FSCTL_SET_SPARSE, nil, 0, nil, 0, &n, nil)
 }
 
-// Apply sets the times, and whether the file is read-only. It flushes the content first, because the next restore skips
-// the file if size and time match.
+// Apply sets the times, and whether the file is read-only. It flushes the content first, because [Dir.Sync] cannot
+// flush the volume.
 func (f *File) Apply(e *tree.Entry, _ bool) error {
 	return errors.Join(f.Sync(), apply(f.handle(), e))
 }
 
+// apply sets the modification time. A file becomes read-only if its mode does not let the owner write.
 func apply(h handle, e *tree.Entry) error {
 	info := basicInfo{written: fileTime(e.Mtime)}
 	if e.Type == tree.File {

@@ -28,6 +28,7 @@ func kindOf(fd handle, dev uint64) Kind {
 	case unix.CIFS_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.V9FS_MAGIC, virtualBoxMagic:
 		return Emulation
 	case unix.FUSE_SUPER_MAGIC:
+		// Only a file system on a block device has a major number other than 0.
 		if unix.Major(dev) != 0 {
 			return FUSEDisk
 		}

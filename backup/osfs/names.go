@@ -52,6 +52,7 @@ func (d *Dir) Naming(probe string) Naming {
 	}
 	defer f.Close()
 
+	// A restricted file system refuses the colon. If case is ignored, the name in capitals leads to the file, too.
 	forbidden := probe + ":"
 	if d.Rename(probe, d, forbidden) != nil {
 		// If this fails, the restore removes the file later.
@@ -92,6 +93,8 @@ func fitAll(names []string, n Naming) []string {
 	taken := make(map[string]bool, len(names))
 	for i, name := range names {
 		fit := escape(name, n)
+
+		// While the name is taken, escape one more byte at its start. If that does not help, append percent signs.
 		for k := 1; taken[fold(fit)] && k <= len(name); k++ {
 			fit = hex(name[:k]) + escape(name[k:], n)
 		}

@@ -70,7 +70,7 @@ func IsDir(path string) (bool, error) {
 	return err == nil && info.IsDir(), err
 }
 
-// Stat describes the file at a path, or the file to which a link leads.
+// Stat describes the file at a path. It follows symlinks in the directories of the path, but not in its last name.
 func Stat(path string) (e tree.Entry, err error) {
 	d, err := Open(filepath.Dir(path))
 	if err != nil {
@@ -166,6 +166,8 @@ func (h *holes) add(off, size int64) {
 		return
 	}
 	h.list = append(h.list, tree.Hole{Off: off, Len: size})
+
+	// Double the limit until few enough holes remain. The longest hole always stays.
 	for len(h.list) > maxHoles {
 		h.short = max(2*h.short, 64<<10)
 		longest := slices.MaxFunc(h.list, func(a, b tree.Hole) int { return cmp.Compare(a.Len, b.Len) })

@@ -45,6 +45,7 @@ func Snapshots(path string, dev uint64) bool {
 		return false
 	}
 
+	// In a line of mountinfo, the third field is the device, and the type of the file system follows " - ".
 	number := fmt.Sprintf("%d:%d", unix.Major(dev), unix.Minor(dev))
 	for line := range strings.Lines(string(text)) {
 		mount, kind, _ := strings.Cut(line, " - ")
@@ -77,6 +78,8 @@ func btrfsSnapshots(path string) bool {
 	if unix.Fstatfs(fd, &fs) != nil || uint32(fs.Type) != unix.BTRFS_SUPER_MAGIC {
 		return false
 	}
+
+	// The top directory of each subvolume has the same inode number. Snapper calls its subvolume ".snapshots".
 	var st unix.Stat_t
 	if unix.Fstat(fd, &st) != nil || st.Ino != subvolumeInode {
 		return false
@@ -123,6 +126,7 @@ var (
 	hiddenGroups = sync.OnceValue(func() bool { return !mapped("/proc/self/gid_map") })
 )
 
+// visibleUser returns id, or [UnknownID] if id only stands for an owner that the namespace hides.
 func visibleUser(id uint32) uint32 {
 	if id == overflowID && hiddenUsers() {
 		return UnknownID
@@ -171,6 +175,7 @@ func xattrsAt(dirfd int, name string) ([]tree.Xattr, error) {
 		func(name string, b []byte) (int, error) { return unix.Lgetxattr(p, name, b) })
 }
 
+// setXattrsAt gives a name the extended attributes of e, and removes its [extraXattrs]. It does not follow a symlink.
 func setXattrsAt(dirfd int, name string, e *tree.Entry) error {
 	p := procPath(dirfd, name)
 	var errs []error

@@ -36,12 +36,15 @@ func (d *Dir) HoldLog(database string) (release func()) {
 		return e.Size
 	}
 
+	// Lock only while a program has the database open.
 	var fs unix.Statfs_t
 	held := shm.locked(connected) && unix.Fstatfs(shm.fd, &fs) == nil && shm.lockAsReader()
 	if !held {
 		shm.Close()
 		return func() {}
 	}
+
+	// The log grows while the lock is held. It may take at most a tenth of the free space.
 	free := int64(fs.Bavail) * int64(fs.Bsize)
 	limit := logSize() + min(maxGrowth, free/10)
 

@@ -80,6 +80,8 @@ func (d *Dir) Exchange(name string, to *Dir, as string) error {
 func (d *Dir) Remove(name string) error {
 	err := d.with(func(fd int) error {
 		err := unix.Unlinkat(fd, name, 0)
+
+		// For a directory, Linux returns EISDIR, and other systems return EPERM.
 		if err == unix.EISDIR || err == unix.EPERM {
 			err = unix.Unlinkat(fd, name, unix.AT_REMOVEDIR)
 		}
@@ -129,6 +131,8 @@ func (d *Dir) Allow() (was uint32) {
 	// If this fails, the next operation returns the error.
 	_ = d.with(func(fd int) error {
 		var st unix.Stat_t
+
+		// Root needs no rights, and only the owner may change the mode.
 		if uid == 0 || unix.Fstat(fd, &st) != nil || st.Uid != uid || st.Mode&0o700 == 0o700 {
 			return nil
 		}
@@ -150,6 +154,8 @@ func (d *Dir) Apply(name string, e *tree.Entry) error {
 		if name == "" {
 			return apply(fd, e, false)
 		}
+
+		// Prefer an open file, so that all attributes go to the same inode. If it cannot be opened, use its name.
 		if e.Type == tree.File || e.Type == tree.Dir {
 			flags := unix.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_CLOEXEC
 			if open, err := openat(fd, name, flags, 0); err == nil {
@@ -282,6 +288,7 @@ func chown(e *tree.Entry, isNew bool, call func(uid, gid int) error) error {
 		return nil
 	}
 
+	// UnknownID becomes -1, for which chown leaves the owner or the group as it is.
 	if err := call(int(int32(e.UID)), int(int32(e.GID))); err != nil {
 		return fmt.Errorf("setting the owner %d:%d: %w", e.UID, e.GID, err)
 	}

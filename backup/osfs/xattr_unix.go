@@ -20,6 +20,8 @@ func xattrs(fd int) ([]tree.Xattr, error) {
 		func(name string, b []byte) (int, error) { return unix.Fgetxattr(fd, name, b) })
 }
 
+// readXattrs returns the extended attributes of a file, sorted by name. list and get are listxattr(2) and getxattr(2)
+// for this file.
 func readXattrs(list func([]byte) (int, error), get func(string, []byte) (int, error)) ([]tree.Xattr, error) {
 	names, err := grow(list)
 	if absent(err) || (err == nil && len(names) == 0) {
