@@ -57,6 +57,8 @@ an hour.`,
 	return cmd
 }
 
+// add adds a folder and the data of its apps, or the output of a command, to the settings. For a folder that is backed
+// up already, it adds only new apps. An app that cannot be saved is a gap.
 func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *addFlags) error {
 	folder := f.folder
 	if err := chooseSource(m.Settings, args, f.as, &folder); err != nil {
@@ -64,21 +66,22 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 	}
 
 	// Check the settings before the commands run, which may take an hour.
-	alone := *m.Settings
-	alone.Folders = []config.Folder{folder}
-	complete, err := alone.Completed("/")
+	onlyThisFolder := *m.Settings
+	onlyThisFolder.Folders = []config.Folder{folder}
+	complete, err := onlyThisFolder.Completed("/")
 	if err != nil {
 		return wrongArgument(err)
 	}
-	used := complete.Folders[0]
 
-	// With a command, the user looks after the apps.
-	all := alone.Folders
+	withDefaults := complete.Folders[0]
+
+	// Collect the entries that the settings lack. With a command or --before, the user looks after the apps.
+	missing := onlyThisFolder.Folders
 	var notes machine.Findings
 	if len(folder.Command) == 0 && folder.Before == "" {
-		all, notes = setup.WithApps(ctx, m.Settings, folder)
+		missing, notes = setup.WithApps(ctx, m.Settings, folder)
 	} else if _, err := folderAt(m.Settings, folder.Path); err == nil {
-		all = nil
+		missing = nil
 	}
 
 	var gaps []report.Gap
@@ -88,12 +91,13 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 		}
 	}
 	switch {
-	case len(all) == 0 && len(gaps) > 0:
-		return a.conclude("", used.Name+" is backed up already, but:", gaps)
-	case len(all) == 0:
+	case len(missing) == 0 && len(gaps) > 0:
+		return a.conclude("", withDefaults.Name+" is backed up already, but:", gaps)
+	case len(missing) == 0:
 		return hint(usagef("%s is backed up already", folder.Path), "coffer status")
 	}
 
+	// Run the command once, so that a command that fails does not get into the settings.
 	if len(folder.Command) > 0 {
 		size, took, err := apps.TryCommand(ctx, folder)
 		if err != nil {
@@ -102,19 +106,21 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 		a.done("Tried it: %s in %s.", human.Size(size), took.Round(time.Second))
 	}
 
-	if err := config.Add(a.configFile, &config.User{Folders: all}); err != nil {
+	if err := config.Add(a.configFile, &config.User{Folders: missing}); err != nil {
 		return err
 	}
-	if err := a.applied(ctx, m.Settings); err != nil {
+	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return err
 	}
 
-	if all[0].Path == folder.Path {
-		a.noteOverlap(m.Settings, used)
-		a.warn(machine.SharesLeftOut(append(slices.Clone(m.Settings.Folders), used)))
-		added := used.Name + " is backed up from now on."
-		if next := setup.NextRun(used, time.Now()); !next.IsZero() {
-			added = fmt.Sprintf("Next: %s. To try it now: coffer backup %s", shownTime(next), shellPath(used.Path))
+	// The folder itself may not be among the new entries: it was there already, or a dump has replaced it.
+	if missing[0].Path == folder.Path {
+		a.noteOverlap(m.Settings, withDefaults)
+		a.warn(machine.SharesLeftOut(append(slices.Clone(m.Settings.Folders), withDefaults)))
+		added := withDefaults.Name + " is backed up from now on."
+		if next := setup.NextRun(withDefaults, time.Now()); !next.IsZero() {
+			added = fmt.Sprintf("Next: %s. To try it now: coffer backup %s",
+				shownTime(next), shellPath(withDefaults.Path))
 		}
 		err = a.conclude(added, added, gaps)
 	} else if len(gaps) > 0 {
@@ -153,8 +159,10 @@ func chooseSource(settings *config.User, args []string, as string, folder *confi
 }
 
 // noteOverlap warns if a new folder contains another one, or is inside another one. Both are backed up, because their
-// settings may exclude different files.
+// settings may exclude different files. A folder on a share gets no warning, because the backup of the outer folder
+// leaves shares out.
 func (a *app) noteOverlap(u *config.User, folder config.Folder) {
+	// warn reports whether inner is in outer, even if it prints nothing.
 	warn := func(inner, outer config.Folder) bool {
 		_, in := config.Within(outer.Path, inner.Path)
 		onShare := slices.ContainsFunc(config.Shares{}.Below(outer.Path), func(share string) bool {
@@ -185,6 +193,7 @@ func (a *app) removeCommand() *cobra.Command {
 	}
 }
 
+// remove takes a folder out of the settings. It mentions an open loss of this folder for the last time.
 func (a *app) remove(ctx context.Context, m *machine.Machine, args []string) error {
 	f, err := folderAt(m.Settings, args[0])
 	if err != nil {
@@ -201,7 +210,7 @@ func (a *app) remove(ctx context.Context, m *machine.Machine, args []string) err
 		}
 	}
 
-	if err := a.applied(ctx, m.Settings); err != nil {
+	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return err
 	}
 	a.done("%s is no longer backed up. Its backups stay.", f.Name)

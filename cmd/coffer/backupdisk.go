@@ -41,7 +41,10 @@ const (
 )
 
 // askDisk waits for a disk with backups that this user may read, unless there is one, or the flags make it unnecessary.
-// It chooses no disk, because a recovery opens all of them.
+// It chooses no disk, because a recovery opens all of them. It stores the answer in got.
+//
+// A disk is "closed" if its backups belong to another user. askDisk then offers to change their owner. For a typed
+// bucket, it asks for the access key.
 func (a *app) askDisk(ctx context.Context, f *recoverFlags, got *diskAnswer) error {
 	if f.foundTarget != nil || f.target != "" || f.password.card != "" || f.paperKey != "" || !a.interactive() {
 		return nil
@@ -50,6 +53,8 @@ func (a *app) askDisk(ctx context.Context, f *recoverFlags, got *diskAnswer) err
 	if err != nil {
 		return err
 	}
+
+	// Once the question was asked, Back must show it again, even if a disk is plugged in now.
 	if len(found) > 0 && len(closed) == 0 && !got.asked {
 		return nil
 	}
@@ -152,7 +157,8 @@ func mountBackups(ctx context.Context, uuid string) (closedFolder string, err er
 }
 
 // askTakeOver helps the user to become the owner of a folder on a disk, and returns when she may read it. On a new
-// computer, the same person often has another user ID.
+// computer, the same person often has another user ID. It shows the command, and offers to run it if the desktop can
+// ask for an administrator's password.
 func (a *app) askTakeOver(ctx context.Context, folder string) error {
 	command := takeOver(folder)
 	what := "all files in " + folder

@@ -75,6 +75,8 @@ type checked struct {
 	ForeignFiles []string `json:"foreign_files,omitempty"`
 }
 
+// check checks or repairs each repository of the chosen targets, and the objects of the S3 endpoint. A failure at one
+// target does not stop the others.
 func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) error {
 	targets, err := chosenTargets(m, f.target)
 	if err != nil {
@@ -94,7 +96,8 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 
 		repos, err := t.Writable(ctx)
 		if errors.Is(err, upstream.ErrUnavailable) && t.Unplugged() {
-			err = errhint.Reword(disk.ErrAway, fmt.Sprintf("%q is not checked, because it %s", t.Name, silence(t)))
+			err = errhint.Reword(disk.ErrAway,
+				fmt.Sprintf("%q is not checked, because it %s", t.Name, whyUnreachable(t)))
 		}
 		if err != nil {
 			all = append(all, checked{Target: t.Name, Error: err.Error()})
@@ -103,6 +106,8 @@ func (a *app) check(ctx context.Context, m *machine.Machine, f *checkFlags) erro
 
 		for _, repo := range repos {
 			c, err := a.checkRepository(ctx, m, t, repo, f)
+
+			// Check the objects once: at the endpoint's target, together with the repository that is in use.
 			if s3 := m.Settings.S3; s3.Listen != "" && s3.Target == t.Name && repo.InUse {
 				damage, lost := a.checkObjects(ctx, m, f)
 				c.LostObjects = damage.Lost
@@ -139,7 +144,8 @@ func chosenTargets(m *machine.Machine, name string) ([]*machine.Target, error) {
 	return []*machine.Target{t}, err
 }
 
-// awaitTurn waits until [machine.Machine.TakeTurn] succeeds, and tells the user why.
+// awaitTurn waits until no other check or prune runs on this machine, and tells the user why it waits. Call release
+// when the work is done.
 func (a *app) awaitTurn(ctx context.Context, m *machine.Machine) (release func(), err error) {
 	for first := true; ; first = false {
 		if release, ok := m.TakeTurn(); ok {
@@ -158,6 +164,8 @@ func (a *app) awaitTurn(ctx context.Context, m *machine.Machine) (release func()
 	}
 }
 
+// checkRepository repairs one repository if f says so, checks it, and prints the result. It returns [errDamaged] for
+// damage, and [snapshot.ErrRollback] if the only problem is that backups have disappeared.
 func (a *app) checkRepository(
 	ctx context.Context, m *machine.Machine, t *machine.Target, repo *machine.Repository, f *checkFlags,
 ) (c checked, err error) {
@@ -182,10 +190,12 @@ func (a *app) checkRepository(
 		})
 		c.Repaired = &repaired
 	}
+
 	var report maintenance.CheckReport
 	if err == nil {
 		report, err = repo.Check(ctx, maintenance.CheckOptions{ReadData: !f.quick, Progress: meter.update})
 	}
+
 	// Stop the bar first, because it would overwrite the result.
 	meter.stop()
 	if err != nil {
@@ -202,6 +212,8 @@ func (a *app) checkRepository(
 
 	if len(report.Problems) == 0 {
 		a.printRepair(c.Repaired)
+
+		// An empty repository that is no longer in use needs no line.
 		if repo.InUse || report.Snapshots > 0 {
 			a.done("%q is sound: %s, %s read.",
 				repo.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
@@ -233,6 +245,8 @@ func (a *app) printRepair(r *maintenance.RepairReport) {
 // printDamage lists the damaged objects, and then every path that cannot be restored.
 func (a *app) printDamage(problems []maintenance.ObjectProblem) {
 	list(a, problems, func(p maintenance.ObjectProblem) { a.note("! %s: %s", p.Object, p.Err) })
+
+	// Each element of Touches has the form "SNAPSHOT:/path".
 	backups := make(map[string]string) // by path
 	for _, p := range problems {
 		for _, touch := range p.Touches {

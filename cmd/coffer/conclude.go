@@ -63,11 +63,12 @@ func (a *app) done(format string, args ...any) {
 	a.printText("%s %s", tick, fmt.Sprintf(format, args...))
 }
 
-// split separates the gaps in err, which conclude has printed, from the other errors.
-func split(err error) (gaps []report.Gap, rest []error) {
+// splitGaps separates the gaps in err, which [app.conclude] has already printed, from the other errors. It looks inside
+// the results of [errors.Join].
+func splitGaps(err error) (gaps []report.Gap, rest []error) {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok && is[*gapsError](err) {
 		for _, part := range joined.Unwrap() {
-			more, others := split(part)
+			more, others := splitGaps(part)
 			gaps = append(gaps, more...)
 			rest = append(rest, others...)
 		}
@@ -85,7 +86,7 @@ func split(err error) (gaps []report.Gap, rest []error) {
 
 // outcomeAfter returns the outcome of a command that ends with err. A step that has failed is a gap, too.
 func outcomeAfter(err error) outcome {
-	gaps, rest := split(err)
+	gaps, rest := splitGaps(err)
 	for _, failure := range rest {
 		gaps = append(gaps, gapOf("failed", failure))
 	}

@@ -31,6 +31,8 @@ func (a *app) configCommand() *cobra.Command {
 // it is the usual one. Otherwise, a forgotten $COFFER_CONFIG would hide that a change does not reach the service.
 func (a *app) watchSettings() func() {
 	file := absolute(a.configFile)
+
+	// changed reads a file now, and returns a function that reports whether its content differs later.
 	changed := func(file string) func() bool {
 		// A missing file counts as empty.
 		before, _ := os.ReadFile(file)
@@ -75,6 +77,8 @@ func (a *app) configEdit(c *cobra.Command, _ []string) error {
 	// Debian calls the usual editor "editor".
 	usual := map[string]string{"linux": "editor", "darwin": "nano", "windows": "notepad"}
 	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"), usual[runtime.GOOS], "vi")
+
+	// A shell runs the editor, because the variable may contain arguments.
 	cmd := exec.CommandContext(ctx, "/bin/sh", "-c", editor+` "$1"`, "sh", a.configFile)
 	if runtime.GOOS == "windows" {
 		cmd = exec.CommandContext(ctx, editor, a.configFile)
@@ -93,9 +97,10 @@ func (a *app) configEdit(c *cobra.Command, _ []string) error {
 	if err != nil {
 		return hint(err, "Correct it: coffer config edit")
 	}
-	return a.applied(ctx, u)
+	return a.reloadService(ctx, u)
 }
 
+// configTest checks the settings, gives them to the service, and sends a test notification.
 func (a *app) configTest(cmd *cobra.Command, _ []string) error {
 	u, err := config.LoadUser(a.configFile)
 	if err != nil {
@@ -106,7 +111,7 @@ func (a *app) configTest(cmd *cobra.Command, _ []string) error {
 	}
 
 	ctx := cmd.Context()
-	if err := a.applied(ctx, u); err != nil {
+	if err := a.reloadService(ctx, u); err != nil {
 		return hint(err, "See why: coffer status")
 	}
 

@@ -90,8 +90,10 @@ type containerSettings struct {
 	confirmed []string // the locations that the user knows to be empty
 }
 
-// container applies the variables, and runs the service. It returns only after an error.
+// container applies the variables, and runs the service. It creates the bucket if the settings do not back it up yet.
+// It returns only after an error.
 func (a *app) container(ctx context.Context) error {
+	// serve never returns.
 	serve := func() { os.Exit(service.Main([]string{"--config", a.configFile}, flows)) }
 	if os.Getenv(targetsVariable) == "" && disk.Exists(a.configFile) {
 		serve()
@@ -121,6 +123,8 @@ func (a *app) container(ctx context.Context) error {
 	if err == nil {
 		a.done("The bucket %q is ready.", c.bucket)
 	}
+
+	// The goroutine with the service ends the process.
 	select {}
 }
 
@@ -229,8 +233,9 @@ func (a *app) inVolume(path string) bool {
 	return path != "" && inside
 }
 
-// applyContainerSettings sets the machine up if necessary, and adds what its settings lack. It removes nothing. If the
-// variables have not changed, it sends no request, so the container also starts while a target is offline.
+// applyContainerSettings sets the machine up if necessary, checks the paper key, and adds the targets, the S3 endpoint
+// and the access key to the settings. It removes nothing. If the variables have not changed, it sends no request, so
+// the container also starts while a target is offline.
 func (a *app) applyContainerSettings(ctx context.Context, c containerSettings) (*machine.Machine, error) {
 	isNew := !disk.Exists(a.configFile)
 	if isNew {
@@ -243,6 +248,7 @@ func (a *app) applyContainerSettings(ctx context.Context, c containerSettings) (
 		return nil, err
 	}
 
+	// Own begins with the newest key, so a later index means a replaced key.
 	switch slices.IndexFunc(m.Ring.State().Own, c.key.Equal) {
 	case -1:
 		err := fmt.Errorf("%s does not belong to the volume of this container: %w", paperKeyVariable, seal.ErrKey)
@@ -349,7 +355,8 @@ func (a *app) openEndpointToContainers(m *machine.Machine, c containerSettings) 
 	return a.openToWrite()
 }
 
-// setUpContainer fills an empty volume. If the targets have backups, it continues with them.
+// setUpContainer fills an empty volume. If the targets have backups, it continues with them. Otherwise, it begins new
+// backups.
 func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 	var all, used []config.Target
 	var empty []string
@@ -374,6 +381,7 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 	}
 
 	if len(used) > 0 {
+		// A target may be set up, and have no backup yet. Then there is nothing to recover.
 		if err := a.recoverContainer(ctx, c, used, empty); !errors.Is(err, history.ErrNoBackups) {
 			return err
 		}
@@ -382,6 +390,7 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 		}
 	}
 
+	// The setup takes only the first target. The caller adds the others.
 	settings := &config.User{Host: containerHost, Targets: all[:1]}
 	paper := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
 	_, err := setup.Create(ctx, a.configFile, settings, c.key, paper)
@@ -402,6 +411,8 @@ func (a *app) recoverContainer(
 	if err := a.openRecovery(ctx, new(recoverFlags), s, &config.User{Targets: targets}, []seal.Key{c.key}); err != nil {
 		return err
 	}
+
+	// Nobody can answer questions here. So never use a backup with a replaced key, because a thief may have forged it.
 	refuse := errors.New("the last backup has a key that was replaced")
 	s.ChooseLater = func(_, _ *snapshot.Snapshot) (bool, error) { return false, nil }
 	s.TrustOld = func(*snapshot.Snapshot) error {

@@ -14,7 +14,7 @@ import (
 	"coffer/upstream"
 )
 
-// question asks with the face of this run.
+// question asks q with the face of this run. A face shows the questions of a flow: it is the terminal or the page.
 func (a *app) question(ctx context.Context, q ask.Question) (ask.Answer, error) {
 	return ask.Ask(ctx, a.face(), q)
 }
@@ -92,6 +92,7 @@ func (a *app) mayOpenPapers() bool {
 		return false
 	}
 
+	// During a setup, there is no settings file yet.
 	settings := a.planned
 	if settings == nil {
 		var err error
@@ -103,7 +104,8 @@ func (a *app) mayOpenPapers() bool {
 	return err == nil
 }
 
-// flowOf returns a flow that runs do like a command, with any face instead of the terminal.
+// flowOf returns a flow that runs do like a command, with any face instead of the terminal. The face receives each line
+// that do prints.
 func flowOf(configFile string, do func(*app, context.Context) error) ask.Flow {
 	return func(ctx context.Context, f ask.Face) error {
 		out := &lineWriter{tell: f.Tell}
@@ -119,7 +121,7 @@ func flowOf(configFile string, do func(*app, context.Context) error) ask.Flow {
 
 // resultFor converts the error of a command to the result of a flow. conclude has already told the gaps.
 func resultFor(err error) error {
-	gaps, failures := split(err)
+	gaps, failures := splitGaps(err)
 	if len(gaps) > 0 && len(failures) == 0 {
 		return ask.ErrGaps
 	}

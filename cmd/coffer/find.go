@@ -57,6 +57,7 @@ type version struct {
 // findWait is how long find waits for a target. After that, it uses the names in the cache of this machine.
 const findWait = 5 * time.Second
 
+// find searches the backups for a path, or for a word in file names. It first names the targets that do not answer.
 func (a *app) find(ctx context.Context, m *machine.Machine, what string, f *fromFlags) error {
 	until, err := f.until()
 	if err != nil {
@@ -107,9 +108,10 @@ func (a *app) findPath(ctx context.Context, h *history.History, path string, unt
 		return a.listFolder(ctx, h, path, v, until)
 	}
 
-	versions, unread := h.Versions(ctx, path)
+	// unreadErr is the error for backups that could not be searched. The other versions are still listed.
+	versions, unreadErr := h.Versions(ctx, path)
 	if len(versions) == 0 {
-		return unread
+		return unreadErr
 	}
 	if !until.IsZero() {
 		versions = slices.DeleteFunc(versions, func(v history.Version) bool { return v.Time.After(until) })
@@ -127,13 +129,16 @@ func (a *app) findPath(ctx context.Context, h *history.History, path string, unt
 		fmt.Fprintf(t, "%s\t%s\n", shown[i], human.Size(v.Entry.Size))
 	}
 
+	// The versions begin with the newest, so the example names the second one. defer puts it below the table.
 	if len(versions) > 1 && f.Host == "" && a.interactive() {
 		defer a.note("  To get an older version back: coffer restore %s --at %q%s",
 			shellPath(path), shown[1], h.Flags())
 	}
-	return errors.Join(a.answer(answer), t.Flush(), unread)
+	return errors.Join(a.answer(answer), t.Flush(), unreadErr)
 }
 
+// findWord lists the files whose name matches word, in the backups up to until. It returns an error if there are none,
+// and [errIncomplete] if a listed file was never saved.
 func (a *app) findWord(ctx context.Context, h *history.History, word string, until time.Time) error {
 	all, err := h.Search(ctx, word, until)
 	if err != nil && len(all) == 0 {

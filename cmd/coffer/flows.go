@@ -12,6 +12,7 @@ const cardOrPassword = "Your card or a new password"
 
 // flows returns the flows that the page of the service offers. They run inside the service, and none starts it.
 func flows(configFile string) []ask.Offer {
+	// name matches the name of a target as a shell word: a word that is no flag, or a text in single quotes.
 	name := regexp.MustCompile(`^[^-]\S*$|^'[^']*'$`)
 	return []ask.Offer{
 		{

@@ -22,12 +22,12 @@ import (
 )
 
 type forgetFlags struct {
-	from   fromFlags
-	free   bool
-	dryRun bool
-	undo   bool
-	oldKey bool
-	yes    bool
+	from    fromFlags
+	freeNow bool
+	dryRun  bool
+	undo    bool
+	oldKey  bool
+	yes     bool
 }
 
 func (a *app) forgetCommand() *cobra.Command {
@@ -55,7 +55,7 @@ If a target is full, --now also names the backups whose deletion frees most.`,
 		}),
 	}
 	f.from.addFrom(cmd)
-	cmd.Flags().BoolVar(&f.free, "now", false, "free the space at once")
+	cmd.Flags().BoolVar(&f.freeNow, "now", false, "free the space at once")
 	cmd.Flags().BoolVar(&f.undo, "undo", false, "bring deleted backups back, as long as their data is still there")
 	cmd.Flags().BoolVarP(&f.dryRun, "dry-run", "n", false, "delete nothing; show what would be deleted")
 	cmd.Flags().BoolVar(&f.oldKey, "old-key", false, "delete the backups that the new key has replaced")
@@ -90,6 +90,8 @@ type costly struct {
 	Command string `json:"command"` // deletes them
 }
 
+// forget deletes backups at each chosen target, or brings them back with --undo. Each target has its own IDs, so
+// unknown IDs are an error only if no target has them.
 func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *forgetFlags) error {
 	targets, err := chosenTargets(m, f.from.Target)
 	if err != nil {
@@ -101,6 +103,8 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 	case f.oldKey && !f.yes && !f.dryRun && !a.interactive():
 		return usagef("missing --yes")
 	}
+
+	// Without IDs, --undo applies to the targets at which another machine has deleted backups.
 	if f.undo && len(ids) == 0 {
 		targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(checkup.Deleted(t)) == 0 })
 		if len(targets) == 0 {
@@ -119,7 +123,7 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 			unknown = err
 			without = append(without, t.Name)
 		case errors.Is(err, upstream.ErrUnavailable) && t.Unplugged():
-			text := fmt.Sprintf("nothing is deleted from %q, because it %s", t.Name, silence(t))
+			text := fmt.Sprintf("nothing is deleted from %q, because it %s", t.Name, whyUnreachable(t))
 			failed = errors.Join(failed, errhint.Reword(disk.ErrAway, text))
 		case err != nil:
 			// One target does not stop the others.
@@ -145,6 +149,8 @@ func (a *app) forget(ctx context.Context, m *machine.Machine, ids []string, f *f
 	return errors.Join(a.answer(forgetResult{outcome: outcomeAfter(failed), Targets: all}), failed)
 }
 
+// forgetAt is [app.forget] at one target, and prints the result. With --now, it also frees the space, and suggests
+// further deletions if the target is full.
 func (a *app) forgetAt(
 	ctx context.Context, m *machine.Machine, t *machine.Target, ids []string, f *forgetFlags,
 ) (r forgotten, err error) {
@@ -180,7 +186,8 @@ func (a *app) forgetAt(
 			a.printText("%s  %s", shownTime(d.Time), d.Folder)
 		}
 	}
-	if f.free && !f.dryRun {
+
+	if f.freeNow && !f.dryRun {
 		freed, err := a.pruneNow(ctx, t, repos)
 		r.Freed += freed
 		if err != nil {
@@ -188,11 +195,12 @@ func (a *app) forgetAt(
 		}
 	}
 
-	if !f.oldKey || f.free {
+	// forgetOldKey has printed its own result, which lacks only the freed space.
+	if !f.oldKey || f.freeNow {
 		a.printText("%s: %s %s, %s kept, %s freed.",
 			t.Name, human.Count(len(r.Deleted), "backup"), verb, human.Count(r.Kept, "backup"), human.Size(r.Freed))
 	}
-	if f.free && len(ids) == 0 && t.Full() {
+	if f.freeNow && len(ids) == 0 && t.Full() {
 		r.Costly, err = a.adviseDeletion(ctx, t, repos)
 	}
 	return r, err
@@ -211,6 +219,7 @@ func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.
 		meter.stop()
 		release()
 
+		// A cloud drive cannot free space at once. This is no failure, because the service frees it later.
 		if errors.Is(err, maintenance.ErrListsLate) {
 			a.printText("%s: %v.", t.Name, err)
 			break
@@ -304,6 +313,8 @@ func (a *app) forgetIn(
 		again := fmt.Sprintf("%s at %q again.", isOrAre(len(back), "backup"), repo.Name)
 		return a.conclude(again, again, gaps)
 	}
+
+	// Without IDs, the rules in [keep] choose the backups. If there are no rules, all backups stay.
 	o := snapshot.ForgetOptions{IDs: ids, DryRun: f.dryRun}
 	if len(ids) == 0 {
 		if o.Keep, o.Host = machine.Keep(m.Settings.Keep), f.from.Host; o.Keep.Empty() {
@@ -311,11 +322,15 @@ func (a *app) forgetIn(
 		}
 		o.Pins = m.Pins(ctx)
 	}
+
 	report, err := repo.Forget(ctx, o)
 	if err != nil {
 		return fmt.Errorf("%s: %w", repo.Name, err)
 	}
+
 	r.Kept += len(report.Kept)
+
+	// The other machine will notice that its backups are gone, and warn its user.
 	if others := len(report.Removed) - len(repo.Own(report.Removed)); others > 0 && !f.dryRun && f.from.Host != "" {
 		a.note("  %s will report this. To end the report there: coffer check --quick --accept", f.from.Host)
 	}

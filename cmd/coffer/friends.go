@@ -113,7 +113,8 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 	return a.printReport(r, found, table)
 }
 
-// printReport prints the results of [vault.Check].
+// printReport prints the results of [checkup.Vault]. With table, it also lists the friends and the open invitations. r
+// is nil if this machine has no vault, or if the check has failed.
 func (a *app) printReport(r *client.Report, found []machine.Finding, table bool) error {
 	if r == nil {
 		if len(found) > 0 {
@@ -192,6 +193,9 @@ func (a *app) joinFlow(ctx context.Context) error {
 	return a.join(ctx, m, new(passwordFlags))
 }
 
+// join uses a line: an invitation from a friend, or the pairing code of the user's own server. If the vault has no
+// password of this user yet, it sets one. Then it shows the vault's state, and offers the pages of the recovery sheet
+// that have become stale.
 func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (err error) {
 	v := m.VaultClient()
 	staleBefore := sheet.Check(m)
@@ -236,6 +240,7 @@ func (a *app) askLine(ctx context.Context, v *client.Client, fresh bool) (j *cli
 	return j, nil
 }
 
+// readLine is like [app.useLine] for the line in a file. "-" is standard input.
 func (a *app) readLine(ctx context.Context, v *client.Client, file string, fresh bool) (*client.Joined, error) {
 	line, err := a.readSecret(file)
 	if err != nil {
@@ -244,10 +249,12 @@ func (a *app) readLine(ctx context.Context, v *client.Client, file string, fresh
 	return a.useLine(ctx, v, line, fresh)
 }
 
+// useLine joins a vault with text, which is an address and a code, and tells the user the result. If this machine has a
+// vault, text may also be only the new address of a server. With fresh, the machine may change to another vault.
 func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh bool) (*client.Joined, error) {
-	_, noCode := protocol.ParseCode(text)
+	_, codeErr := protocol.ParseCode(text)
 	text = strings.TrimSpace(text)
-	onlyAddress := text != "" && !strings.Contains(text, " ") && noCode != nil
+	onlyAddress := text != "" && !strings.Contains(text, " ") && codeErr != nil
 	if v.Joined() && onlyAddress {
 		if err := v.AddAddress(ctx, text); err != nil {
 			return nil, err
@@ -256,7 +263,7 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 		return &client.Joined{Report: r}, err
 	}
 
-	if noCode == nil && v.Joined() {
+	if codeErr == nil && v.Joined() {
 		err := errors.New("this is a code without an address")
 		return nil, hint(err, "Type the whole line. For the code of a new friend: coffer friends confirm NAME")
 	}
@@ -277,6 +284,7 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 		a.done("This server replaces your old one.\n" +
 			"  If the old one still runs, destroy its keys there, because it never learns of a new password: " +
 			"sudo coffer-vault down")
+	// The user has a password in this vault already, and needs no greeting.
 	case j.Password != nil:
 	case j.Own:
 		a.done("%s", checkup.Protection(j.Report))
@@ -317,6 +325,8 @@ type invited struct {
 	Until time.Time `json:"until"`
 }
 
+// invite prints an invitation for a person, with warnings about its effects. It may ask for the public address of the
+// user's server.
 func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error {
 	v := m.VaultClient()
 	i, err := v.Invite(ctx, name, func() (string, error) {
@@ -338,6 +348,8 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 	if i.EndsVote {
 		a.printText("! This line takes back your vote for %s. Confirm the code again when %[1]s has used it.", i.Name)
 	}
+
+	// The number of invitations is limited, so warn before they run out.
 	if i.Left < 10 {
 		a.printText("! You can make %s after this one. Used and expired lines count, too.", human.Count(i.Left, "line"))
 	}
@@ -349,6 +361,8 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 	return a.answer(invited{i.Name, i.Access.String(), i.Expires.UTC()})
 }
 
+// confirmFriend asks for the code of an invited person, and votes for this person. Then it shows the vault's state, and
+// offers the pages of the recovery sheet that have become stale.
 func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string) error {
 	v := m.VaultClient()
 	staleBefore := sheet.Check(m)
@@ -451,6 +465,8 @@ func (a *app) friendCode(ctx context.Context, name string) (code protocol.Code, 
 	return code, err
 }
 
+// removeFriend votes to remove a friend, and shows the result. Then it offers the pages of the recovery sheet that have
+// become stale.
 func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string) error {
 	v := m.VaultClient()
 	staleBefore := sheet.Check(m)
@@ -468,6 +484,7 @@ func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string)
 	}
 
 	switch {
+	// The removal needs more votes.
 	case slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Name == name }):
 	case len(inviters) > 0:
 		a.printText("○ %s has no vote, but can still use the servers with a line. To end this, ask %s to run: "+

@@ -149,7 +149,8 @@ func (a *app) heirsList(m *machine.Machine) error {
 	return errors.Join(a.answer(s), t.Flush())
 }
 
-// heirsMake makes new sheets. Nothing changes until the owner has them.
+// heirsMake asks for three people, and gives the owner a sheet for each. Nothing changes until the owner has the
+// sheets. Then it writes the letter to the family, and lets the disks accept the new sheets.
 func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) error {
 	key := m.Ring.Key()
 	disks, err := m.HeirsDisks()
@@ -195,7 +196,7 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 
 // heirsChanged concludes a change of the sheets with the text done. Each target that lacks the change is a gap.
 func (a *app) heirsChanged(ctx context.Context, m *machine.Machine, done string) error {
-	if err := a.applied(ctx, m.Settings); err != nil {
+	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return err
 	}
 
@@ -232,6 +233,8 @@ func (a *app) askHeirs(ctx context.Context, h *config.Heirs, disks []*machine.Ta
 	}
 
 	next := *h
+
+	// Fill the list up to three people, so that each field has a place for its answer.
 	next.People = append(slices.Clone(h.People), "", "", "")[:keyring.Heirs]
 	fields := []struct {
 		label  string
@@ -268,7 +271,7 @@ func (a *app) askHeirs(ctx context.Context, h *config.Heirs, disks []*machine.Ta
 }
 
 // giveSheets opens the sheets of people for printing, or writes them into the folder output. Each sheet is a file of
-// its own, so that no printer puts two of them on one piece of paper.
+// its own, so that no printer puts two of them on one piece of paper. people are the numbers of the sheets, from 1.
 func (a *app) giveSheets(
 	ctx context.Context, m *machine.Machine, named config.Heirs, way keyring.Method, people []int, output string,
 ) (err error) {
@@ -280,12 +283,15 @@ func (a *app) giveSheets(
 	case output == "" && !a.interactive():
 		return usagef("missing --output DIR")
 	}
+
+	// The sheets name the folders on the disks that contain the backups.
 	page := sheet.HeirPage{Owner: named.Owner, People: named.People, Place: named.Place, Made: way.Since}
 	for _, t := range m.Targets() {
 		if t.Disk != "" && t.Path != "." && t.Path != "" && !slices.Contains(page.Folders, t.Path) {
 			page.Folders = append(page.Folders, t.Path)
 		}
 	}
+
 	var files []ask.Paper
 	for _, p := range people {
 		pdf, err := page.PDF(way.Kit.Sheet(key, p))
@@ -301,6 +307,7 @@ func (a *app) giveSheets(
 		return a.writeSheets(m, output, files)
 	}
 
+	// The owner types one number from the first sheet, which shows that the print is readable.
 	first := people[0]
 	number := ask.Field{Label: "Number 1 from " + named.Names()[first-1] + "'s sheet", Kind: ask.Code}
 	number.Check = func(typed string) error {
@@ -349,6 +356,7 @@ func (a *app) printSheets(ctx context.Context, m *machine.Machine, files []ask.P
 
 // writeSheets writes files into dir, which must be neither in the backups nor next to them.
 func (a *app) writeSheets(m *machine.Machine, dir string, files []ask.Paper) error {
+	// paperKeyPath checks a file, so give it an example. It also resolves the links in dir.
 	probe, err := paperKeyPath(m.Settings, filepath.Join(dir, "Sheet.pdf"))
 	if err != nil {
 		return err
@@ -359,6 +367,7 @@ func (a *app) writeSheets(m *machine.Machine, dir string, files []ask.Paper) err
 			continue
 		}
 
+		// For a disk, refuse the whole disk, and not only the folder with the backups.
 		top, err := filepath.EvalSymlinks(t.Dir())
 		if d, away := disk.Find(t.Disk); away == nil {
 			top = d.Path
@@ -368,6 +377,7 @@ func (a *app) writeSheets(m *machine.Machine, dir string, files []ask.Paper) err
 				"Choose another folder, for example on a USB stick.")
 		}
 	}
+
 	for _, f := range files {
 		if err := durable.WriteFile(filepath.Join(dir, f.Name+".pdf"), f.PDF, 0o600); err != nil {
 			return err
@@ -379,6 +389,7 @@ func (a *app) writeSheets(m *machine.Machine, dir string, files []ask.Paper) err
 
 var errNoSheets = hint(errors.New("there are no sheets for this key"), "Make them: coffer heirs")
 
+// heirsPrint gives the owner existing sheets again: all three, or the one with a person's name or a number.
 func (a *app) heirsPrint(ctx context.Context, m *machine.Machine, name string, all bool, output string) error {
 	way := m.Ring.Profile().Heirs()
 	names := m.Settings.Heirs.Names()
@@ -406,6 +417,8 @@ func (a *app) heirsPrint(ctx context.Context, m *machine.Machine, name string, a
 	return nil
 }
 
+// heirsTry checks number 1 of a sheet, which a person reads out, and records that this person was asked. The number
+// comes from args, or from a question.
 func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) error {
 	var err error
 	key := m.Ring.Key()
@@ -445,7 +458,9 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 	return err
 }
 
+// heirsRemove makes the targets refuse all sheets. A method without a kit records the removal.
 func (a *app) heirsRemove(ctx context.Context, m *machine.Machine, _ []string) error {
+	// Skip this only if an earlier run has recorded the removal, and has cleared the names.
 	if p := m.Ring.Profile(); p.Heirs().Kit != nil || !p.Has(keyring.MethodHeirs) || len(m.Settings.Heirs.People) > 0 {
 		if err := m.SetHeirs(ctx, config.Heirs{}, keyring.Method{Kind: keyring.MethodHeirs, Since: now()}); err != nil {
 			return err

@@ -31,6 +31,8 @@ func (a *app) historyCommand() *cobra.Command {
 	return cmd
 }
 
+// showHistory lists the backups at one target, or the changes of path if it is not empty. Notes below the list say
+// where more backups may be: with an older key, at other targets, or under a similar machine name.
 func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, f *fromFlags) error {
 	h, err := a.history(ctx, m, f)
 	if err != nil {
@@ -46,6 +48,7 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	if err != nil {
 		return explainNotThen(ctx, h, absolute(path), time.Time{}, err)
 	}
+
 	t := a.table()
 	shown := moments(all)
 	for i, b := range all {
@@ -60,11 +63,13 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		fmt.Fprintf(t, "%s\t%s\n", shown[i], human.Printable(changes))
 	}
 	err = errors.Join(a.answer(all), t.Flush(), h.Problem)
+
 	for _, s := range h.Doubtful {
 		a.note("! A backup of %s from %s has an older key, and is left out. "+
 			"If it is yours: coffer restore %s --at %.8s%s",
 			s.Source, shownTime(s.Time), human.ShellWord(s.Source), s.ID, h.Flags())
 	}
+
 	for _, name := range h.Fuller() {
 		command := "coffer history --target " + human.ShellWord(name)
 
@@ -74,6 +79,7 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		}
 		a.note("  These backups are on %q. There are more on %q: %s%s", h.Target.Name, name, command, h.Flags())
 	}
+
 	for _, name := range h.Offline() {
 		a.note("  %q does not answer, and may have more.", name)
 	}

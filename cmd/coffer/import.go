@@ -125,6 +125,7 @@ func (a *app) noteOthers(repo *backup.Repo, imported []*snapshot.Snapshot) {
 	}
 }
 
+// importRestic copies the backups of the restic repository at location to each target of this machine.
 func (a *app) importRestic(ctx context.Context, m *machine.Machine, location, passwordFile string) error {
 	files, err := resticFiles(ctx, location)
 	if err != nil {
@@ -146,6 +147,7 @@ func (a *app) importRestic(ctx context.Context, m *machine.Machine, location, pa
 	})
 }
 
+// resticFiles opens the folder or the bucket of a restic repository.
 func resticFiles(ctx context.Context, location string) (restic.Files, error) {
 	if strings.HasPrefix(location, "sftp:") || strings.HasPrefix(location, "rclone:") {
 		return nil, hint(usagef("a restic repository must be in a folder or a bucket"),

@@ -72,7 +72,7 @@ func (a *app) keyPrint(ctx context.Context, m *machine.Machine, output string, s
 
 // showKey prints the four lines of the key.
 func (a *app) showKey(m *machine.Machine) error {
-	// Standard output may be a file, as in "> FILE".
+	// Standard output may be a file, as in "> FILE". Refuse a file that would be backed up.
 	file, err := os.Readlink("/proc/self/fd/1")
 	if err == nil && filepath.IsAbs(file) && !strings.HasPrefix(file, "/dev/") {
 		if _, err := paperKeyPath(m.Settings, file); is[usageError](err) {
@@ -175,7 +175,8 @@ func (a *app) tryKeyLine(ctx context.Context, own []seal.Key) error {
 	return err
 }
 
-// judgePaper returns an error unless a paper has the newest key. age is its index among the owner's keys, or -1.
+// judgePaper returns an error unless a paper has the newest key. age is the index of the paper's key among the owner's
+// keys, which begin with the newest. It is -1 for an unknown key.
 func judgePaper(age int) error {
 	switch {
 	case age > 0:

@@ -60,6 +60,8 @@ type keyReplaced struct {
 	Findings []machine.Finding `json:"findings,omitempty"` // the targets that still have the old key
 }
 
+// keyReplace explains what a new key costs, asks for confirmation, and switches to it. Then it tells the service, gives
+// the owner the new card, and offers to encrypt the S3 objects again. With a file flag, it asks nothing.
 func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlags) error {
 	asks := f.paperKey == "" && f.password.file == ""
 	switch {
@@ -70,7 +72,7 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 		// An earlier run was interrupted after the switch.
 		err := a.spreadKey(ctx, m,
 			f.paperKey+" contains the key that is in use. For another new key, choose a new file.")
-		err = errors.Join(err, a.applied(ctx, m.Settings))
+		err = errors.Join(err, a.reloadService(ctx, m.Settings))
 		return errors.Join(err, a.answer(keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}))
 	case f.paperKey != "":
 		if _, err := paperKeyPath(m.Settings, f.paperKey); err != nil {
@@ -91,24 +93,26 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 			return err
 		}
 		if !sure {
+			// An interrupted run may have left an unused new key.
 			return m.Ring.DropNext()
 		}
 	}
 
+	// newKey may fail after the switch. Then the remaining steps must still run.
 	old := m.Ring.Key()
 	err := a.newKey(ctx, m, f)
 	if m.Ring.Key().Equal(old) {
 		return err
 	}
 
-	err = errors.Join(err, a.applied(ctx, m.Settings))
+	err = errors.Join(err, a.reloadService(ctx, m.Settings))
 	err = errors.Join(err, a.showCard(ctx, &f.password, m))
 	if asks && ctx.Err() == nil {
 		err = errors.Join(err, a.offerMove(ctx, m))
 	}
 	answer := keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}
-	if f.password.set != nil {
-		answer.Card = f.password.set.Card.String()
+	if f.password.registration != nil {
+		answer.Card = f.password.registration.Card.String()
 	}
 	return errors.Join(err, a.answer(answer))
 }
@@ -186,7 +190,8 @@ func (a *app) noteOldVote(m *machine.Machine) error {
 }
 
 // spreadKey tells the targets about the newest key, concludes with the text done, and says which targets still have the
-// old key. A target that refuses the news is a gap. The next backup tells a target that does not answer.
+// old key. A target that returns an error is a gap. A target that does not answer is no gap, because its next backup
+// tells it.
 func (a *app) spreadKey(ctx context.Context, m *machine.Machine, done string) error {
 	var gaps []report.Gap
 	var offline []*machine.Target
@@ -202,7 +207,7 @@ func (a *app) spreadKey(ctx context.Context, m *machine.Machine, done string) er
 
 	incomplete := a.conclude(done, done, gaps)
 	for _, t := range offline {
-		a.printText("○ %q %s. Until its next backup, only the old key opens it.", t.Name, silence(t))
+		a.printText("○ %q %s. Until its next backup, only the old key opens it.", t.Name, whyUnreachable(t))
 	}
 	if !a.json {
 		printFindings(a.out, checkup.Keys(m))
@@ -211,7 +216,7 @@ func (a *app) spreadKey(ctx context.Context, m *machine.Machine, done string) er
 }
 
 // keepNextKey prints the new key or protects it with a password, as the flags say. Without flags, it does what the user
-// has chosen for the old key.
+// has chosen for the old key. It returns the methods that open the new key.
 func (a *app) keepNextKey(
 	ctx context.Context, f *replaceFlags, m *machine.Machine, next seal.Key,
 ) (ways []keyring.Method, err error) {
@@ -249,7 +254,9 @@ func (a *app) keepNextKey(
 	return append(ways, keyring.Method{Kind: keyring.MethodPaper, Since: now()}), err
 }
 
-// enterKey is "recover" on a machine that is set up. It takes the key of another machine.
+// enterKey is "recover" on a machine that is set up. It takes the key of another machine. A key that replaces this
+// machine's key is used from now on, and any other key only for reading. Without a flag for a key, it may instead
+// finish a new key that was begun earlier.
 func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 	m, err := a.openToWrite()
 	switch {
@@ -274,16 +281,18 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 	if err != nil {
 		return err
 	}
+
+	// The ring's profile describes its newest key. So this key has not replaced the machine's own.
 	if !m.Ring.Profile().Describes(key) {
 		a.done("This machine can also read the backups%s. It keeps its own key.\n"+
 			"  To give both machines the same key: coffer key replace, and then coffer recover on the other one.",
 			p.Of())
-		return a.applied(ctx, m.Settings)
+		return a.reloadService(ctx, m.Settings)
 	}
 
 	unrecorded := recordUsed(m, f, nil)
 	incomplete := a.spreadKey(ctx, m, "This machine has the new key, too.")
-	err = errors.Join(unrecorded, incomplete, a.keepPassword(ctx, &f.password, m), a.applied(ctx, m.Settings))
+	err = errors.Join(unrecorded, incomplete, a.keepPassword(ctx, &f.password, m), a.reloadService(ctx, m.Settings))
 	f.password.yes = f.yes
 	return errors.Join(err, a.showCard(ctx, &f.password, m))
 }
@@ -311,6 +320,8 @@ func (a *app) askOtherKey(ctx context.Context, f *recoverFlags, m *machine.Machi
 		if err != nil || entered {
 			return err
 		}
+
+		// The dialog calls Opens only for a typed paper. A key from a file or from the vault is entered here.
 		return enter(keys[0])
 	}})
 	if err == nil {
@@ -319,7 +330,8 @@ func (a *app) askOtherKey(ctx context.Context, f *recoverFlags, m *machine.Machi
 	return key, p, err
 }
 
-// forgetOldKey deletes the backups with an older key at a target, if newer ones replace them.
+// forgetOldKey deletes the backups with an older key at a target, if newer ones replace them. It asks first, and then
+// explains which old backups stay, and why.
 func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlags) (r forgotten, err error) {
 	old, err := history.FindOld(ctx, t, f.from.Host)
 	if err != nil {
@@ -348,7 +360,7 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 		if err := old.Forget(ctx); err != nil {
 			return r, fmt.Errorf("%s: %w", t.Name, err)
 		}
-		if !f.free {
+		if !f.freeNow {
 			a.done("%s deleted from %q. The space is free within three days.", count, t.Name)
 		}
 	}

@@ -14,7 +14,8 @@ import (
 	"coffer/service"
 )
 
-// restoreLost puts back the files of the open losses in paths, or in all folders.
+// restoreLost puts back the files of the open losses in paths, or in all folders. A loss means that many files were
+// deleted or encrypted. It is open until a backup finds the files again, or the owner accepts it.
 func (a *app) restoreLost(ctx context.Context, m *machine.Machine, paths []string, f *restoreFlags) error {
 	switch {
 	case len(paths) > 1:
@@ -46,6 +47,8 @@ func (a *app) restoreLost(ctx context.Context, m *machine.Machine, paths []strin
 	}
 
 	incomplete := a.printRecovered(r, o)
+
+	// Only files that are back in this machine's own folders can close a loss.
 	if o.To == "" && m.Visit == nil && f.from.Host == "" {
 		a.closeLosses(ctx, m, r.Sources)
 	}
@@ -80,6 +83,7 @@ func (a *app) printRecovered(r history.Recovered, o history.RestoreOptions) erro
 // closeLosses lets the service back up the folders, because only a backup can find that their files are back. It waits
 // a few seconds at most.
 func (a *app) closeLosses(ctx context.Context, m *machine.Machine, folders []string) {
+	// Leave out the folders that this machine no longer backs up.
 	folders = slices.DeleteFunc(slices.Clone(folders), func(name string) bool {
 		return !slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == name })
 	})

@@ -101,11 +101,13 @@ type fromFlags struct {
 	visit recoverFlags // for a machine that is not set up
 }
 
+// add adds --at, --from and --target to cmd. Set cmd.Args first, because add wraps it.
 func (f *fromFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.at, "at", "", "use the last backup up to `TIME`: "+
 		"yesterday, 18:40, \"2 days ago\", 2026-12-03, or an ID from \"coffer history --json\"")
 	f.addFrom(cmd)
 
+	// Without quotes, the shell splits "--at yesterday 18:40", and 18:40 would count as a path. Detect this.
 	check := cmd.Args
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		for _, arg := range args {
@@ -130,7 +132,8 @@ func (f *fromFlags) addFrom(cmd *cobra.Command) {
 
 var backupID = regexp.MustCompile(`^[0-9a-f]{8,32}$`)
 
-// until parses --at. The zero time means now.
+// until parses --at. The zero time means now. If --at is the ID of a backup, until moves it to f.Until, and returns the
+// zero time. So call it before [app.history].
 func (f *fromFlags) until() (time.Time, error) {
 	if backupID.MatchString(f.at) {
 		f.Until = f.at
@@ -205,7 +208,8 @@ func whereToLook(h *history.History, path string) string {
 	return strings.Join(lines, "\n")
 }
 
-// explainAway returns an error that names the disks to plug in. If a connected target failed, too, it returns err.
+// explainAway returns an error that names the disks to plug in: the named target, or all targets. If one of them is not
+// an unplugged disk, it returns err.
 func explainAway(m *machine.Machine, target string, err error) error {
 	targets := m.Targets()
 	if t, e := m.Target(target); e == nil {
@@ -238,10 +242,11 @@ func absolute(path string) string {
 	return path
 }
 
+// serviceTimeout is how long a command waits for an answer that should come at once, such as one from the service.
 const serviceTimeout = 5 * time.Second
 
-// applied tells the service, if it runs, that the settings have changed.
-func (a *app) applied(ctx context.Context, u *config.User) error {
+// reloadService tells the service, if it runs, that the settings have changed.
+func (a *app) reloadService(ctx context.Context, u *config.User) error {
 	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
 

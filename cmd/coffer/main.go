@@ -29,6 +29,7 @@ func main() {
 		// The name is a link to this program.
 		os.Exit(service.Main(os.Args[1:], flows))
 	}
+
 	a := &app{in: os.Stdin, out: os.Stdout, err: os.Stderr}
 	// Otherwise, cobra refuses a double-click.
 	cobra.MousetrapHelpText = ""
@@ -69,10 +70,14 @@ func run(args []string, a *app) int {
 func (a *app) execute(ctx context.Context, args []string) int {
 	root := a.root()
 	root.SetArgs(args)
+
+	// The watch can begin only after cobra has parsed --config.
 	nameSettings := func() {}
 	root.PersistentPreRun = func(*cobra.Command, []string) { nameSettings = a.watchSettings() }
 	err := root.ExecuteContext(upstream.LongTask(ctx))
 	nameSettings()
+
+	// After a signal, each error counts as an interruption.
 	if ctx.Err() != nil && err != nil {
 		err = context.Canceled
 	}

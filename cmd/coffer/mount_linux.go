@@ -19,6 +19,7 @@ import (
 	"coffer/machine/history"
 )
 
+// mount shows the backups as folders in dir, until ctx is done or another program unmounts dir.
 func (a *app) mount(ctx context.Context, m *machine.Machine, dir string, f *fromFlags) error {
 	if err := prepareMount(dir); err != nil {
 		return err
@@ -131,7 +132,7 @@ func (a *app) serveFUSE(ctx context.Context, own *history.History, dir string) (
 
 	root := new(folderNode)
 
-	// Backups never change.
+	// Backups never change, so the kernel may cache their entries for a long time.
 	forever := 24 * time.Hour
 	o := &fs.Options{
 		MountOptions: fuse.MountOptions{
@@ -147,6 +148,7 @@ func (a *app) serveFUSE(ctx context.Context, own *history.History, dir string) (
 			}
 		},
 	}
+
 	// Do not use fs.Mount, because it opens a file in the mount. If this process were killed, the kernel would
 	// close that file, and wait forever for an answer of the process.
 	server, err := fuse.NewServer(fs.NewNodeFS(root, o), dir, &o.MountOptions)

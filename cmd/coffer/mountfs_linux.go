@@ -43,21 +43,26 @@ func (n *folderNode) Getattr(_ context.Context, _ fs.FileHandle, out *fuse.AttrO
 	return 0
 }
 
-// addBackup adds the top folder of s as SOURCE/TIME to the mounted folder. If latest is set, the links with
-// that name lead to it.
+// addBackup adds the top folder of s as SOURCE/TIME to the mounted folder. If latest is set, the links SOURCE/latest
+// and latest lead to it. The last such call decides the link at the top.
 func (n *folderNode) addBackup(ctx context.Context, s *snapshot.Snapshot, top *entryNode, latest bool) {
 	put := func(in *fs.Inode, name string, node fs.InodeEmbedder, mode uint32) {
 		in.AddChild(name, in.NewPersistentInode(ctx, node, fs.StableAttr{Mode: mode}), true)
 	}
+
+	// The source must become one valid file name, which differs from the name of the link.
 	source := strings.NewReplacer("/", "_", "\x00", "_").Replace(s.Source)
 	at := s.Time.Local().Format("2006-01-02T15.04.05")
 	if source == "" || source == "." || source == ".." || source == latestName {
 		source += "_"
 	}
+
 	if n.GetChild(source) == nil {
 		put(&n.Inode, source, new(folderNode), syscall.S_IFDIR)
 	}
 	folder := n.GetChild(source)
+
+	// Two backups may have the same second.
 	if folder.GetChild(at) != nil {
 		at += "-" + s.ID[:8]
 	}
@@ -94,23 +99,26 @@ func (n *entryNode) add(ctx context.Context, parent *fs.Inode, out *fuse.EntryOu
 	n.attr(&out.Attr)
 	stable := fs.StableAttr{
 		Mode: entryTypes[n.child.Type],
-		Ino:  number(n.snapshot, parent.StableAttr().Ino, n.child.Name),
+		Ino:  inodeNumber(n.snapshot, parent.StableAttr().Ino, n.child.Name),
 	}
 	if n.child.Links {
-		// The content may differ for one inode.
-		stable.Ino = number(n.snapshot, n.child.Device,
+		// Hard links share a device and an inode. Size and time count, too, because the content may differ for one
+		// inode.
+		stable.Ino = inodeNumber(n.snapshot, n.child.Device,
 			fmt.Sprint(n.child.Inode, n.child.Size, n.child.ModTime.UnixNano()))
 	}
 	return parent.NewInode(ctx, n, stable)
 }
 
-// number derives an inode number. It is never 1, the number of the mounted folder.
-func number(snapshot string, parent uint64, name string) uint64 {
+// inodeNumber derives an inode number from a hash. It clears the highest bit. It sets bit 1, so the result is never 0,
+// or 1, the number of the mounted folder.
+func inodeNumber(snapshot string, parent uint64, name string) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s %d %s", snapshot, parent, name)
 	return h.Sum64()>>1 | 2
 }
 
+// attr fills out with the attributes that stat shows for n.
 func (n *entryNode) attr(out *fuse.Attr) {
 	e := &n.child.Entry
 	out.Mode = entryTypes[e.Type] | e.Mode
@@ -126,10 +134,14 @@ func (n *entryNode) attr(out *fuse.Attr) {
 	switch e.Type {
 	case "file":
 		out.Size = uint64(e.Size)
+
+		// stat counts blocks of 512 bytes.
 		out.Blocks = uint64(n.child.Stored()+511) / 512
 	case "symlink":
 		out.Size = uint64(len(e.Target))
 	case "chardev", "blockdev":
+		// Linux encodes a device in 32 bits: the low byte of the minor number, the major number, and the rest of the
+		// minor.
 		out.Rdev = e.Minor&0xff | e.Major<<8 | e.Minor&^0xff<<12
 	}
 }

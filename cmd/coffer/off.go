@@ -28,6 +28,8 @@ password: "coffer recover" continues with them.`,
 	return cmd
 }
 
+// off stops the service, and removes the key from this machine. Without yes, the user must type the machine's name
+// first.
 func (a *app) off(ctx context.Context, m *machine.Machine, yes bool) error {
 	// The newest paper key may not open all backups yet.
 	if !a.json {

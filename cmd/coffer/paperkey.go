@@ -19,6 +19,7 @@ import (
 	"coffer/seal"
 )
 
+// now returns the time in the form in which coffer records it: in UTC, and in whole seconds.
 func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
 
 // writePaperKey writes the paper key to a new file. An interrupted run may have written it already. Comments in the
@@ -45,8 +46,10 @@ func (a *app) writePaperKey(file string, settings *config.User, key seal.Key) er
 // paperKeyPath returns the real path of a file for a paper key. It refuses a file that would be backed up,
 // because everybody with an older key could read it there.
 func paperKeyPath(settings *config.User, file string) (string, error) {
+	// Resolve only the folder, because the file may not exist yet. The dot makes an empty folder the current one.
 	dir, name := filepath.Split(file)
 	dir, err := filepath.EvalSymlinks(dir + ".")
+
 	// Do not use filepath.Abs: after a symlink, ".." is not the parent in the path.
 	if err == nil && !filepath.IsAbs(dir) {
 		var here string
@@ -61,6 +64,7 @@ func paperKeyPath(settings *config.User, file string) (string, error) {
 		return "", err
 	}
 
+	// Test the path both with and without its links resolved.
 	real := filepath.Join(dir, name)
 	folder := cmp.Or(machine.BackedUpIn(settings, real), machine.BackedUpIn(settings, absolute(file)))
 	if folder != "" {

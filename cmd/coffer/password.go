@@ -30,17 +30,18 @@ type passwordFlags struct {
 	fresh bool   // the line may be from another vault than the one of this machine
 	yes   bool   // the command has --yes
 
-	joined   *client.Joined
-	recovery *client.Recovery
-	got      *client.Recovered
-	set      *client.Registration
-	renewed  *client.Card // replaces a card that somebody else has used
+	// Each of these results is nil until this run has done its step.
+	joined       *client.Joined       // the result of joining a vault
+	recovery     *client.Recovery     // the vault of the card in a recovery
+	recovered    *client.Recovered    // the answer of that vault to the right password
+	registration *client.Registration // the result of setting a new password
+	renewed      *client.Card         // replaces a card that somebody else has used
 }
 
 // newCard returns the card that this run has made, or nil.
 func (f *passwordFlags) newCard() *client.Card {
-	if f.set != nil {
-		return &f.set.Card
+	if f.registration != nil {
+		return &f.registration.Card
 	}
 	return f.renewed
 }
@@ -141,10 +142,11 @@ func (a *app) setPassword(ctx context.Context, m *machine.Machine, f *passwordFl
 	if err := a.newPasswordFor(ctx, m, f); err != nil {
 		return err
 	}
-	return a.answer(passwordSet{true, f.set.Card.String(), f.set.Missing})
+	return a.answer(passwordSet{true, f.registration.Card.String(), f.registration.Missing})
 }
 
-// newPasswordFor protects the key of a machine that is set up.
+// newPasswordFor protects the key of a machine that is set up with a new password. It tells the targets, stores the
+// card on the disks, and gives it to the owner.
 func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
 	way, err := a.protect(ctx, f, m.Settings, m.Ring.State().Own...)
 	if err != nil {
@@ -158,6 +160,7 @@ func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwor
 	}
 
 	switch stale := sheet.Check(m).Card; {
+	// showCard reports the result together with the card.
 	case !a.asksAboutCard(f), stale == sheet.NewCard:
 	case stale == "":
 		a.done("Your new password is ready. Your card stays the same.")
@@ -168,7 +171,8 @@ func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwor
 }
 
 // protect asks for a new password, and protects the first key with it and a vault. The other keys are the older ones.
-// [app.showCard] gives the card to the owner.
+// If the machine has no vault, protect first joins one. It sets f.registration, and [app.showCard] gives the card to
+// the owner.
 func (a *app) protect(
 	ctx context.Context, f *passwordFlags, settings *config.User, keys ...seal.Key,
 ) (way keyring.Method, err error) {
@@ -187,6 +191,7 @@ func (a *app) protect(
 		return way, err
 	}
 
+	// With a threshold of 1, a single server protects the password.
 	alone := f.joined != nil && f.joined.Threshold == 1
 	password, err := a.newPassword(ctx, f.file, alone, func(password string) error {
 		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).Compare(password) == nil {
@@ -201,7 +206,9 @@ func (a *app) protect(
 
 	ask.Settle(ctx)
 	a.working("Protecting your key with the password")
-	f.set, err = v.Register(ctx, password, false)
+	f.registration, err = v.Register(ctx, password, false)
+
+	// If enough servers answer, but none to spare, the user may accept this risk.
 	var missing *client.Unreachable
 	if errors.As(err, &missing) && missing.Enough && a.interactive() {
 		a.note("%s", human.Sentence(err.Error()))
@@ -209,7 +216,7 @@ func (a *app) protect(
 		if e != nil || !yes {
 			return way, errors.Join(err, e)
 		}
-		f.set, err = v.Register(ctx, password, true)
+		f.registration, err = v.Register(ctx, password, true)
 	}
 	if errors.As(err, &missing) {
 		err = hint(err, "Try later. "+checkup.SeeFriends)
@@ -217,29 +224,31 @@ func (a *app) protect(
 	if err != nil {
 		return way, err
 	}
-	if len(f.set.Missing) > 0 {
+
+	if len(f.registration.Missing) > 0 {
 		a.printText("! No answer from: %s. coffer sends them the new password when they are back.",
-			strings.Join(f.set.Missing, ", "))
+			strings.Join(f.registration.Missing, ", "))
 	}
 	return keyring.Method{Kind: keyring.MethodPassword, Since: now()}, nil
 }
 
-// keepPassword stores a new card on the disks. After a recovery, it lets this machine look after the password. Call it
-// after this machine has begun to use the key, because the card is useless before. Then call [app.showCard].
+// keepPassword stores a new card on the disks. After a recovery, it lets this machine look after the password, and
+// replaces a card with which somebody else has made guesses. Call it after this machine has begun to use the key,
+// because the card is useless before. Then call [app.showCard].
 func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Machine) error {
-	if f.set != nil {
+	if f.registration != nil {
 		// After an error, the password works, and the hourly check tries again.
-		if err := m.KeepCard(ctx, f.set.Card); err != nil {
+		if err := m.KeepCard(ctx, f.registration.Card); err != nil {
 			a.note("! %s", human.Sentence(err.Error()))
 		}
-		a.warn(m.OldCards(f.set.Card))
+		a.warn(m.OldCards(f.registration.Card))
 		return nil
 	}
-	if f.got == nil {
+	if f.recovered == nil {
 		return nil
 	}
 
-	if err := f.recovery.Save(m.VaultClient()); err != nil || !f.got.Strangers {
+	if err := f.recovery.Save(m.VaultClient()); err != nil || !f.recovered.Strangers {
 		return err
 	}
 	card, err := m.Card(ctx, true)
@@ -269,7 +278,8 @@ func (a *app) showCard(ctx context.Context, f *passwordFlags, m *machine.Machine
 		err = sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, *card))
 	}
 
-	if err == nil && f.set != nil && f.joined != nil && f.joined.IsMember && len(f.joined.Friends) == 1 {
+	// The user has just begun a vault with only one server.
+	if err == nil && f.registration != nil && f.joined != nil && f.joined.IsMember && len(f.joined.Friends) == 1 {
 		a.printText("  With the servers of two friends, one server may fail. To invite one: coffer friends invite NAME")
 	}
 	return err
@@ -277,13 +287,13 @@ func (a *app) showCard(ctx context.Context, f *passwordFlags, m *machine.Machine
 
 // printNewCard prints the card that this run has made as a line. It is not for the page.
 func (a *app) printNewCard(f *passwordFlags, settings *config.User) {
-	if f.set == nil {
+	if f.registration == nil {
 		a.done("Because of those tries, you have a new card. The old one no longer works:")
 		a.printText("  %s", *f.renewed)
 		return
 	}
 
-	a.done("Your card:   %s", f.set.Card)
+	a.done("Your card:   %s", f.registration.Card)
 	onDisk := func(t config.Target) bool { return t.URL == "" && !settings.Vault.CardApart }
 	if slices.ContainsFunc(settings.Targets, onDisk) {
 		a.printText("  It is stored on your disks too, so a disk and your password are enough. " +
@@ -403,6 +413,7 @@ func (a *app) passwordToTry(ctx context.Context, file string) (string, error) {
 	return firstArg(answer), err
 }
 
+// tryPassword lets the vault check the password. A wrong one costs a try, and the right one clears the wrong tries.
 func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) error {
 	password, err := a.passwordToTry(ctx, file)
 	if err != nil {
@@ -419,6 +430,7 @@ func (a *app) tryPassword(ctx context.Context, m *machine.Machine, file string) 
 	return a.answer(passwordSet{OK: true})
 }
 
+// renewPassword lets the present servers protect the password, even if fewer friends could then guess it.
 func (a *app) renewPassword(ctx context.Context, m *machine.Machine) error {
 	if err := m.VaultClient().Renew(ctx); err != nil {
 		return err

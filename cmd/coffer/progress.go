@@ -75,6 +75,8 @@ func bar(p report.Progress) string {
 	return strings.Repeat("=", full) + strings.Repeat("-", width-full)
 }
 
+// progressText describes the phase, the files and the bytes. It adds the totals once they are counted, and later the
+// speed and the remaining time.
 func progressText(p report.Progress) string {
 	s := p.Phase + ", " + human.Count(p.Files, "file")
 	if p.Counted {
@@ -91,7 +93,8 @@ func progressText(p report.Progress) string {
 
 	took := time.Since(p.Started)
 	if p.Started.IsZero() || took < 5*time.Second {
-		return s // too early to say
+		// It is too early to estimate the speed.
+		return s
 	}
 	s += ", " + human.Size(int64(float64(p.Bytes)/took.Seconds())) + "/s"
 	if p.Counted && p.Bytes > 0 && p.Bytes < p.AllBytes {

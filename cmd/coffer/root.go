@@ -73,7 +73,7 @@ func (a *app) addCommands(root *cobra.Command) {
 		root.AddGroup(&cobra.Group{ID: title, Title: title})
 		for _, c := range commands {
 			c.GroupID = title
-			takeNothing(c)
+			rejectArguments(c)
 		}
 		root.AddCommand(commands...)
 	}
@@ -90,13 +90,13 @@ func (a *app) addCommands(root *cobra.Command) {
 	root.AddCommand(a.manCommand(), a.containerCommand())
 }
 
-// takeNothing makes commands without Args reject all arguments.
-func takeNothing(cmd *cobra.Command) {
+// rejectArguments makes commands without Args reject all arguments.
+func rejectArguments(cmd *cobra.Command) {
 	if cmd.Args == nil {
 		cmd.Args = arguments(0, 0)
 	}
 	for _, c := range cmd.Commands() {
-		takeNothing(c)
+		rejectArguments(c)
 	}
 }
 
@@ -124,6 +124,8 @@ func commandTable(cmd *cobra.Command) string {
 			group = c.GroupID
 			title = c.GroupID
 		}
+
+		// Only the commands at the top have groups.
 		if cmd.HasParent() {
 			fmt.Fprintf(&b, "  %-10s %s\n", c.Name(), c.Short)
 			continue

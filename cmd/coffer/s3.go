@@ -168,10 +168,13 @@ func describeEndpoint(s3 *config.S3) string {
 	return strings.Join(lines, "\n  ")
 }
 
-// prepareEndpoint writes the address of the endpoint to the settings and to m. listen may be empty. It changes nothing
-// unless the port is free, and the target has stored and returned a test object.
+// prepareEndpoint writes the address of the endpoint to the settings and to m. listen may be empty. Before that, it
+// checks the port, finds the target with the objects, tests this target, and claims it. yes allows it to stop the
+// endpoint of another machine.
 func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
 	s3 := &m.Settings.S3
+
+	// A new address may correct the settings. They are checked again below.
 	if err := s3.Check(); err != nil && listen == "" {
 		return hint(err, "Correct it: coffer config edit")
 	}
@@ -219,7 +222,7 @@ func (a *app) findObjects(ctx context.Context, m *machine.Machine) error {
 		return nil
 	}
 
-	// m.Settings has the first target as a default.
+	// m.Settings has the first target as a default. Only the file shows whether the user has named one.
 	text, err := os.ReadFile(a.configFile)
 	if err != nil {
 		return err
@@ -251,7 +254,7 @@ func (a *app) findObjects(ctx context.Context, m *machine.Machine) error {
 
 // testEndpoint gives the service the new settings, and lets it test its endpoint.
 func (a *app) testEndpoint(ctx context.Context, m *machine.Machine) error {
-	if err := a.applied(ctx, m.Settings); err != nil {
+	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return err
 	}
 
@@ -278,16 +281,19 @@ func checkS3Settings(next *config.User) error {
 	return wrongArgument(err)
 }
 
-// useEndpoint makes sure that no other machine's endpoint uses the same target.
+// useEndpoint makes sure that no other machine's endpoint uses the same target. If one does, it asks the user unless
+// yes is set. Then it takes the objects over, which stops the other endpoint.
 func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) error {
 	t, err := m.EndpointTarget()
 	if err != nil {
-		return nil // the settings of the endpoint have a fault, which the next steps report
+		// The settings of the endpoint have a fault, which the next steps report.
+		return nil
 	}
 
 	soon, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
 	err = t.UseEndpoint(soon, false)
+
 	// Anyone who can write to the target can cause this.
 	if t.EndpointHasOldKey() {
 		a.note("! The S3 endpoint at %q has an older key, which also opens its new objects.", t.Name)
@@ -297,7 +303,8 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 		return err
 	}
 	if !errors.Is(err, machine.ErrOtherEndpoint) {
-		return nil // after another error, the service tries again
+		// After another error, the service tries again.
+		return nil
 	}
 
 	if !yes && !a.interactive() {
@@ -341,6 +348,7 @@ func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlag
 // errObjectsLost has the exit status of errDamaged.
 var errObjectsLost = errhint.Reword(errDamaged, "objects of the S3 endpoint are lost or damaged")
 
+// s3Off turns the endpoint off, and deletes all access keys with their secrets. Without yes, it asks first.
 func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
 	s3 := &m.Settings.S3
 	if !yes && len(s3.Keys) > 0 {
@@ -357,7 +365,7 @@ func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
 			return err
 		}
 	}
-	if err := a.applied(ctx, m.Settings); err != nil {
+	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return err
 	}
 
@@ -411,6 +419,7 @@ func endpoint(ctx context.Context, u *config.User) (url string, serving bool) {
 	return u.S3.URL(), false
 }
 
+// s3Env prints the shell variables for the access key id, or for the first key if id is empty.
 func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 	s3 := &m.Settings.S3
 	if len(s3.Keys) == 0 {
@@ -481,7 +490,7 @@ func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.S3Key) 
 			return err
 		}
 	}
-	return errors.Join(a.printAccessKey(k), a.applied(ctx, m.Settings))
+	return errors.Join(a.printAccessKey(k), a.reloadService(ctx, m.Settings))
 }
 
 // newSecret returns a secret for an access key.
@@ -495,6 +504,7 @@ func secretFileOf(accessKey string) string {
 // saveAccessKey adds an access key to the settings, and returns it. A key without a name gets a random one.
 func (a *app) saveAccessKey(m *machine.Machine, k config.S3Key, secret string) (config.S3Key, error) {
 	if k.AccessKey == "" {
+		// The name has 20 characters, like an access key of Amazon.
 		k.AccessKey = "COFFER" + rand.Text()[:14]
 	}
 	k.SecretFile = secretFileOf(k.AccessKey)
@@ -563,7 +573,7 @@ func (a *app) s3KeyRemove(ctx context.Context, m *machine.Machine, id string) er
 		return err
 	}
 	a.note("%s is removed.", id)
-	return a.applied(ctx, m.Settings)
+	return a.reloadService(ctx, m.Settings)
 }
 
 // removeSecret deletes the file with the secret of an access key, if coffer has created it.

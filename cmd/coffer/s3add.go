@@ -39,6 +39,7 @@ type s3BucketAdded struct {
 	Bucket string `json:"bucket"`
 }
 
+// s3Add creates a bucket that backs itself up, and prints the settings that an S3 program needs for it.
 func (a *app) s3Add(ctx context.Context, m *machine.Machine, name string) error {
 	m, err := a.addBucket(ctx, m, name)
 	if err != nil {
@@ -90,6 +91,8 @@ func (a *app) addBucket(ctx context.Context, m *machine.Machine, name string) (*
 	if err != nil {
 		return nil, err
 	}
+
+	// Only the service can create a bucket, so change nothing unless it runs.
 	if _, err := service.NewClient(m.Settings.Control).Status(ctx); err != nil {
 		return nil, fmt.Errorf("creating the bucket %q: %w", name, err)
 	}
@@ -102,6 +105,8 @@ func (a *app) addBucket(ctx context.Context, m *machine.Machine, name string) (*
 			return nil, err
 		}
 	}
+
+	// Read the settings again, because they now contain the endpoint and the key.
 	if m, err = a.openToWrite(); err != nil {
 		return nil, err
 	}
@@ -119,7 +124,7 @@ func (a *app) addBucket(ctx context.Context, m *machine.Machine, name string) (*
 			return nil, err
 		}
 	}
-	return m, a.applied(ctx, m.Settings)
+	return m, a.reloadService(ctx, m.Settings)
 }
 
 // bucketKey returns the access key that belongs to a bucket.
@@ -134,8 +139,8 @@ func hasBucketKey(s3 *config.S3, name string) (bool, error) {
 		return false, usageError{err}
 	}
 
-	k, missing := findKey(s3, name)
-	if missing != nil {
+	k, notFoundErr := findKey(s3, name)
+	if notFoundErr != nil {
 		return false, nil
 	}
 	if k.Rights == "read" || !slices.Equal(k.Buckets, []string{name}) {

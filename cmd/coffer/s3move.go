@@ -57,7 +57,7 @@ func (a *app) s3Move(ctx context.Context, m *machine.Machine, q service.MoveRequ
 	}
 
 	// The service may not have seen a new target or key yet.
-	if err := a.applied(ctx, m.Settings); err != nil {
+	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return err
 	}
 	client := service.NewClient(m.Settings.Control)
@@ -80,6 +80,7 @@ func (a *app) s3Move(ctx context.Context, m *machine.Machine, q service.MoveRequ
 		return nil
 	}
 
+	// The move has ended without an error. Check that the objects are where the user wants them, with the newest key.
 	t, err := m.Target(status.Target)
 	switch {
 	case err != nil:
@@ -137,7 +138,7 @@ func (a *app) offerMove(ctx context.Context, m *machine.Machine) error {
 // followMoves makes the settings name the target that has the objects of the S3 endpoint. The settings of a new machine
 // may be from before a move.
 func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
-	// Each move leaves a location, and there is one for each target and key.
+	// Each move leaves a location, and there is one for each target and key. So no chain of moves is longer than this.
 	for range len(m.Targets()) * len(m.Ring.State().Own) {
 		t, err := m.EndpointTarget()
 		if err != nil {

@@ -54,7 +54,8 @@ func (s *search) gaps() []report.Gap {
 }
 
 // searchBackups finds the key and all targets with backups, chooses a machine, and then calls use. It takes the answers
-// from f, or asks the user. It is the first part of a recovery, and of a visit. Back ends before use begins.
+// from f, or asks the user. It is the first part of a recovery, and of a visit. The user can go back to earlier
+// questions until use begins.
 func (a *app) searchBackups(ctx context.Context, f *recoverFlags, use func(context.Context, *search) error) error {
 	stolen, err := parseTheft(f.rewind)
 	if err != nil {
@@ -67,6 +68,8 @@ func (a *app) searchBackups(ctx context.Context, f *recoverFlags, use func(conte
 	waitForDisk := func(ctx context.Context) error { return a.askDisk(ctx, f, &onDisk) }
 	find := func(ctx context.Context) (err error) {
 		found, err = a.findBackups(ctx, f, onDisk)
+
+		// The typed line answers the question for the key only once, and not again after Back.
 		onDisk.typed = ""
 		return err
 	}
@@ -99,7 +102,8 @@ func (a *app) searchBackups(ctx context.Context, f *recoverFlags, use func(conte
 		ask.Step{Name: "Files", Run: finish})
 }
 
-// openBackups asks about a theft, and sets s.Recovery.
+// openBackups asks about a theft, and opens the backups in s.Recovery. After a theft, the user must first confirm the
+// addresses from the vault.
 func (a *app) openBackups(ctx context.Context, f *recoverFlags, s *search, found foundBackups) (err error) {
 	if s.stolen.IsZero() && f.asks {
 		if s.stolen, err = a.askTheft(ctx); err != nil {
@@ -151,7 +155,8 @@ func (a *app) openRecovery(
 }
 
 // confirmAddresses removes the remote addresses in noted from the settings, unless the user confirms them. A thief can
-// store his own address in the vault's metadata, and his backend can claim any time for a backup.
+// store his own address in the vault's metadata, and his backend can claim any time for a backup. noted are the targets
+// from this metadata. If nobody can answer, the addresses go to s.unconfirmed.
 func (a *app) confirmAddresses(
 	ctx context.Context, f *recoverFlags, s *search, settings *config.User, noted []config.Target,
 ) error {
@@ -261,6 +266,8 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 	}
 
 	d := &getkey.Dialog{Typed: onDisk.typed}
+
+	// placeFirst means that the target is clear. Otherwise, the dialog gets the cards and kits of all disks.
 	onlyDisk := len(targets) == 1 && f.password.card == "" && !onDisk.elsewhere
 	placeFirst := f.target != "" || named != nil || onlyDisk
 	var first config.Target
@@ -290,20 +297,23 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 	if placeFirst {
 		_, err = a.lookAtNamed(ctx, first, found.keys...)
 	}
-	mayLookOn := d.Got != nil && f.target == "" && f.asks
-	if !placeFirst || (err != nil && mayLookOn) {
+
+	// A password has cost a try. So if its key does not open the first target, look at the others, and do not fail.
+	mayTryOthers := d.Got != nil && f.target == "" && f.asks
+	if !placeFirst || (err != nil && mayTryOthers) {
 		first, _, err = a.chooseBackups(ctx, f, targets, found.keys...)
 	}
 	if err != nil {
 		return found, err
 	}
 
+	// The target that the keys open comes first.
 	found.targets = slices.Insert(slices.DeleteFunc(targets, first.SameAddress), 0, first)
 	return found, nil
 }
 
-// lookAtAll returns the kits of all targets. It also returns their card, unless they have different ones, because a try
-// with the wrong card would count.
+// lookAtAll returns the kits of all targets, with which sheets for heirs open the key. It also returns their card,
+// unless they have different ones, because a try with the wrong card would count.
 func lookAtAll(ctx context.Context, targets []config.Target) (public keyring.Public) {
 	codes := make(map[protocol.Code]bool)
 	for _, t := range targets {
@@ -322,13 +332,13 @@ func lookAtAll(ctx context.Context, targets []config.Target) (public keyring.Pub
 	return public
 }
 
-// targetsOfMetadata returns the targets in the vault's metadata, except the known ones. A recovery saves their
-// access keys.
+// targetsOfMetadata returns the targets in the vault's metadata, except the known ones. It returns none if the key has
+// not come from a vault. A recovery saves their access keys in files, but a visit keeps them in memory.
 func (a *app) targetsOfMetadata(f *recoverFlags, known []config.Target) ([]config.Target, error) {
-	if f.password.got == nil {
+	if f.password.recovered == nil {
 		return nil, nil
 	}
-	noted, err := machine.TargetsOfMetadata(f.password.got.Metadata, known...)
+	noted, err := machine.TargetsOfMetadata(f.password.recovered.Metadata, known...)
 	if err != nil || a.visiting {
 		return noted, err
 	}
@@ -401,7 +411,8 @@ func (a *app) lookAtNamed(ctx context.Context, target config.Target, keys ...sea
 	return public, nil
 }
 
-// lookAt calls [setup.Look] for a target.
+// lookAt reads the public files of the backups at a target, and checks that keys open them, if there are any. For a
+// disk or a folder, it explains missing backups and missing permissions.
 func (a *app) lookAt(ctx context.Context, target config.Target, keys ...seal.Key) (keyring.Public, error) {
 	// The files of the access key have relative paths.
 	whole, err := (&config.User{Targets: []config.Target{target}}).Completed(filepath.Dir(a.configFile))
@@ -442,8 +453,10 @@ func (a *app) waitForTry(ctx context.Context, until time.Time) error {
 	}
 }
 
-// getKeys reads a key from the files that f names, or asks for it. The caller sets Public, Typed and Opens of d.
+// getKeys reads a key from the files that f names, or asks for it. It records in f how the user has got the key, and
+// warns of guesses by other people. The caller sets Public, Typed and Opens of d.
 func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *getkey.Dialog) (keys []seal.Key, err error) {
+	// On a terminal, "-" leads to the questions below.
 	if f.paperKey != "" && (f.paperKey != "-" || !a.interactive()) {
 		key, err := a.readPaperKey(f.paperKey)
 		return []seal.Key{key}, err
@@ -462,6 +475,7 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *getkey.Dialog) (k
 	if err := a.findVault(ctx, f, d); err != nil {
 		return nil, err
 	}
+
 	if d.Recovery == nil && !a.interactive() {
 		return nil, hint(usagef("what opens the backups?"),
 			f.command+" --paper-key FILE, or --card FILE --password-file FILE")
@@ -483,10 +497,12 @@ func (a *app) getKeys(ctx context.Context, f *recoverFlags, d *getkey.Dialog) (k
 	} else {
 		keys, err = d.Keys(ctx)
 	}
+
 	f.password.recovery = d.Recovery
-	f.password.got = d.Got
+	f.password.recovered = d.Got
 	f.usedHeirs = d.UsedHeirs
 	f.usedCardOnDisk = f.password.card == "" && d.Got != nil && d.Card != nil && d.Recovery.Card == *d.Card
+
 	if d.Got != nil && d.Got.Strangers {
 		a.note("! There were tries that this machine has not made. If they were not yours, someone has your card.")
 	}
@@ -517,7 +533,8 @@ func (a *app) findVault(ctx context.Context, f *recoverFlags, d *getkey.Dialog) 
 	return nil
 }
 
-// chooseMachine asks which machine's backups the user wants, if there are several.
+// chooseMachine asks which machine's backups the user wants, if several match --from. If nobody can answer, it takes
+// the first one, and records a gap for each other machine that may have newer files.
 func (a *app) chooseMachine(ctx context.Context, s *search, f *recoverFlags) (*history.History, error) {
 	var named []*history.History
 	var names []string
@@ -629,7 +646,8 @@ func (a *app) chooseLater(
 	return value == doubtful.Value, err
 }
 
-// trustOld warns that the last backup has an older key than the user has entered, and asks whether to use it.
+// trustOld warns that the last backup has an older key than the user has entered, and asks whether to use it. It
+// returns nil to use the backup. If nobody can answer, it uses the backup, and records a gap.
 func (a *app) trustOld(ctx context.Context, f *recoverFlags, s *search, last *snapshot.Snapshot) error {
 	doubt := report.Gap{
 		Kind: "older key",

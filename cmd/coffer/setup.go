@@ -104,6 +104,8 @@ type setupPlan struct {
 // errRecovered ends the steps of a setup that has become a recovery, and has succeeded.
 var errRecovered = errors.New("the machine is recovered")
 
+// setup asks for the folders, the first target and the way to the key. Only then does it create the settings and the
+// backups, and start the service. If the target has backups, the user may recover them instead.
 func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	if _, err := os.Lstat(a.configFile); err == nil {
 		return setup.ErrSetUp
@@ -132,7 +134,7 @@ func (a *app) setup(ctx context.Context, f *setupFlags) error {
 		return err
 	}
 	a.warnInSetup(f, checkup.DiskRisk(m.Targets()[0]))
-	a.welcome(ctx, m.Targets()[0], plan.need, f.programs || f.yes)
+	a.prepareNewTarget(ctx, m.Targets()[0], plan.need, f.programs || f.yes)
 	return a.begin(ctx, m, f)
 }
 
@@ -152,6 +154,7 @@ func (a *app) chooseFirstTarget(ctx context.Context, f *setupFlags, plan *setupP
 	location := f.target
 	asks := !f.yes && a.interactive()
 	for {
+		// A target with other backups ends the question, because its check must not ask whether to recover them.
 		var taken bool
 		err := a.chooseTarget(ctx, location, f.yes, plan.need, func(t config.Target) error {
 			err := a.planTarget(ctx, plan, t, asks)
@@ -168,6 +171,8 @@ func (a *app) chooseFirstTarget(ctx context.Context, f *setupFlags, plan *setupP
 		if err := a.offerRecovery(ctx, plan.settings.Targets[0]); err != nil {
 			return err
 		}
+
+		// The user wants another target, so ask for it, even after --target.
 		location = ""
 	}
 }
@@ -207,7 +212,8 @@ func (a *app) offerRecovery(ctx context.Context, t config.Target) error {
 	return cmp.Or(a.recover(ctx, &recoverFlags{foundTarget: &t}), errRecovered)
 }
 
-// protectKey sets the ways to the key of the plan.
+// protectKey warns of shares that the backups will leave out. Then it lets the user keep the key on paper or behind a
+// password, and sets plan.ways.
 func (a *app) protectKey(ctx context.Context, f *setupFlags, plan *setupPlan) error {
 	whole, err := plan.settings.Completed(filepath.Dir(a.configFile))
 	if err != nil {
@@ -281,6 +287,7 @@ func (a *app) chooseFolders(ctx context.Context, f *setupFlags, plan *setupPlan)
 		paths = []string{everything}
 	}
 
+	// After Back, this step runs again, so forget the earlier answers.
 	*plan = setupPlan{}
 	a.working("Measuring your files")
 	for _, p := range paths {
@@ -297,6 +304,7 @@ func (a *app) chooseFolders(ctx context.Context, f *setupFlags, plan *setupPlan)
 			return err
 		}
 		plan.need += bytes
+
 		shown := human.Size(bytes)
 		switch {
 		case folder.Path == "/":
@@ -317,7 +325,9 @@ func (a *app) begin(ctx context.Context, m *machine.Machine, f *setupFlags) erro
 	// The backups begin first, because the owner may stop at the card.
 	f.password.yes = f.yes
 	err = errors.Join(err, a.showCard(ctx, &f.password, m))
-	if _, failed := split(err); failed != nil {
+
+	// Gaps do not stop the setup, but other errors do.
+	if _, failed := splitGaps(err); failed != nil {
 		return err
 	}
 
@@ -337,11 +347,11 @@ func (a *app) begin(ctx context.Context, m *machine.Machine, f *setupFlags) erro
 	return errors.Join(err, a.answer(setupResult{outcome: outcomeAfter(err), setUp: answer}))
 }
 
-// start starts the service. ready says how backups begin. It is empty if start has reported a problem of the service. A
-// service that does not start is a gap.
+// start starts the service. answer describes the machine for --json. ready is a text that says how backups begin. It is
+// empty if start has reported a problem of the service. A service that does not start is a gap.
 func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (answer setUp, ready string, err error) {
 	// Without systemd, "coffer off" leaves the service running.
-	if err := a.applied(ctx, m.Settings); err != nil {
+	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return answer, "", err
 	}
 
@@ -382,7 +392,8 @@ func (a *app) noteFullDiskAccess() {
 	}
 }
 
-// chooseWayIn asks whether a paper key or a password should open the backups, and creates it.
+// chooseWayIn lets the user keep the key on paper, behind a password, or both, and returns these methods. The flags
+// decide if they name a file or a vault. Otherwise, it offers the page with the key, and an invitation instead.
 func (a *app) chooseWayIn(
 	ctx context.Context, f *setupFlags, settings *config.User, key seal.Key,
 ) (ways []keyring.Method, err error) {
@@ -394,8 +405,10 @@ func (a *app) chooseWayIn(
 	}
 
 	byPassword := f.password.vault != ""
+
 	// An earlier setup may have left another vault.
 	f.password.fresh = true
+
 	asks := f.paperKey == "" && !f.yes && a.interactive()
 	paperWay := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
 	if asks && !byPassword {
@@ -422,6 +435,7 @@ func (a *app) chooseWayIn(
 		ways = append(ways, way)
 	}
 
+	// Without a password, the paper is required. With one, it is optional.
 	paper := len(ways) == 0
 	if !paper && asks {
 		const question = "Do you want your key on paper, too?\n" +

@@ -250,7 +250,8 @@ func because(reason sheet.Reason) string {
 	return fmt.Sprintf("You need a new recovery sheet, because %s.", reason)
 }
 
-// renewKeyPage is like [app.giveKeyPage] for the key that is in use, and concludes. reason may be empty.
+// renewKeyPage is like [app.giveKeyPage] for the key that is in use, and concludes. It also records that this key is on
+// paper. reason says why the old page is stale, and may be empty.
 func (a *app) renewKeyPage(
 	ctx context.Context, m *machine.Machine, reason sheet.Reason, other ...ask.Choice,
 ) (chosen string, err error) {
@@ -258,6 +259,7 @@ func (a *app) renewKeyPage(
 	switch {
 	case reason != "":
 		page.why = because(reason)
+	// The owner also has a card and a password, so this page is not the only way in.
 	case sheet.Now(m).Card.ID != "":
 		page.why = "This sheet opens your backups without your password. Keep it in a safe place."
 	}
@@ -335,9 +337,12 @@ var (
 	}
 )
 
-// printSheet is the flow of "key print". It offers the stale pages. If there are none, the owner chooses a page.
+// printSheet is the flow of "key print". It offers the stale pages, which no longer match the key, the card or the
+// targets. If there are none, the owner chooses a page.
 func (a *app) printSheet(ctx context.Context, m *machine.Machine) error {
 	stale := sheet.Check(m)
+
+	// Without a card, the sheet has only the page with the key.
 	if sheet.Now(m).Card.ID == "" {
 		_, err := a.renewKeyPage(ctx, m, stale.Key)
 		return err
@@ -352,7 +357,7 @@ func (a *app) printSheet(ctx context.Context, m *machine.Machine) error {
 	case stale.Card != "":
 		chosen, err = a.renewCardPage(ctx, m, stale.Card, instead(choiceKey))
 
-		// The card may have mended the reason for the key.
+		// Check again, because the new card may have made a new page for the key unnecessary.
 		if reason := sheet.Check(m).Key; err == nil && chosen == "" && reason != "" {
 			_, err = a.renewKeyPage(ctx, m, reason, choiceLater)
 		}
@@ -446,7 +451,7 @@ func recordUsed(m *machine.Machine, f *recoverFlags, found []config.Target) erro
 	case f.usedHeirs:
 		// The sheets of the family do not show that the owner has a page.
 		return nil
-	case f.password.got != nil:
+	case f.password.recovered != nil:
 		// A card on paper leads to all targets, because the vault returns them. A card on a disk is lost with the disk.
 		page := sheet.CardPageOf(m, f.password.recovery.Card)
 		if f.usedCardOnDisk {

@@ -61,14 +61,15 @@ func (a *app) skip(ctx context.Context, m *machine.Machine, patterns []string, p
 		if err := a.changeSkipped(folders, patterns, undo); err != nil {
 			return err
 		}
-		if err := a.applied(ctx, m.Settings); err != nil {
+		if err := a.reloadService(ctx, m.Settings); err != nil {
 			return err
 		}
 	}
 	return a.showSkipped(ctx, m, folders)
 }
 
-// changeSkipped adds or removes patterns, in the settings and in folders.
+// changeSkipped adds patterns, or removes them with undo. It changes both the settings file and the elements of
+// folders.
 func (a *app) changeSkipped(folders []config.Folder, patterns []string, undo bool) error {
 	given := func(p string) bool { return slices.Contains(patterns, p) }
 	added := make(map[string][]string) // by folder
@@ -81,6 +82,7 @@ func (a *app) changeSkipped(folders []config.Folder, patterns []string, undo boo
 		clear(added)
 	}
 
+	// Remove the patterns first in both cases, so that no pattern appears twice.
 	return config.Edit(a.configFile, func(u *config.User) {
 		for i, f := range u.Folders {
 			n := slices.IndexFunc(folders, func(chosen config.Folder) bool { return chosen.Name == f.Name })
@@ -121,6 +123,8 @@ func addPattern(added map[string][]string, folders []config.Folder, pattern stri
 	return useless
 }
 
+// showSkipped prints the patterns of each folder, and how much they leave out. It also lists the largest entries, and
+// the btrfs snapshots.
 func (a *app) showSkipped(ctx context.Context, m *machine.Machine, folders []config.Folder) error {
 	all := []skipped{}
 	for _, f := range folders {

@@ -41,11 +41,14 @@ type status struct {
 	Findings []machine.Finding `json:"findings,omitempty"` // without --full, only those that need no request
 }
 
+// status prints the service's state, and the findings of this command's own checks. With full, these include the checks
+// that send requests. It returns [errAttention] if something needs attention.
 func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 	var s status
 	for _, t := range m.Targets() {
 		s.Targets = append(s.Targets, targetOf(t))
 	}
+
 	asking, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
 	st, err := service.NewClient(m.Settings.Control).Status(asking)
@@ -55,6 +58,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 	case !errors.Is(err, service.ErrNotRunning):
 		return err
 	}
+
 	if full {
 		s.Findings = append(checkup.All(ctx, m), s.checkRounds(m)...)
 	} else {
@@ -71,6 +75,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 		s.Findings = append(s.Findings, checkup.Losses(ctx, m)...)
 		s.Findings = append(s.Findings, sheet.Findings(m)...)
 	}
+
 	s.judge()
 
 	if a.json {
@@ -106,6 +111,8 @@ func (s *status) judge() {
 	if s.Service != nil {
 		h = s.Service.Headline
 	}
+
+	// If the service already reports a problem, its headline stays.
 	if len(problems) > 0 && h.Level() != daemon.Bad {
 		h = daemon.Verdict(&daemon.Status{Problems: problems})
 	}
@@ -117,6 +124,8 @@ func (s *status) judge() {
 	}
 }
 
+// printStatus prints the verdict, the folders, the targets, the S3 endpoint and the findings. Without the service, it
+// knows only the names and kinds of the targets.
 func (a *app) printStatus(m *machine.Machine, s status) error {
 	fmt.Fprintf(a.out, "%s\n\n", human.Printable(s.Text))
 
@@ -204,10 +213,11 @@ func (s *status) checkRounds(m *machine.Machine) (all machine.Findings) {
 	return all
 }
 
-// rehearsed returns what the last rehearsals found out about dumps.
+// rehearsed returns what the last rehearsals found out about dumps. A rehearsal is the service's regular test restore.
 func (s *status) rehearsed() (all []machine.Finding) {
 	for _, t := range cmp.Or(s.Service, new(daemon.Status)).Targets {
 		for _, x := range t.Tasks {
+			// The first line of a result is its summary. Each further line is about a dump.
 			for _, line := range strings.Split(x.Result, "\n")[1:] {
 				f := machine.Finding{State: "ok", Text: line}
 				if strings.Contains(line, " was not loaded: ") {

@@ -18,8 +18,8 @@ func takeOver(folder string) string {
 	return fmt.Sprintf("sudo chown -R %s %s", human.ShellWord(userName()), human.ShellWord(folder))
 }
 
-// hush makes the terminal hide what the user types.
-func hush(fd int) error {
+// disableEcho makes the terminal hide what the user types.
+func disableEcho(fd int) error {
 	t, err := unix.IoctlGetTermios(fd, termGet)
 	if err != nil {
 		return err

@@ -17,8 +17,8 @@ func takeOver(folder string) string {
 // hideMemory does nothing: Windows keeps no dumps of programs unless an administrator asks for them.
 func hideMemory() {}
 
-// hush makes the terminal hide what the user types.
-func hush(fd int) error {
+// disableEcho makes the terminal hide what the user types.
+func disableEcho(fd int) error {
 	var mode uint32
 	if err := windows.GetConsoleMode(windows.Handle(fd), &mode); err != nil {
 		return err

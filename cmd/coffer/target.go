@@ -81,6 +81,8 @@ func (a *app) targetAddFlow(ctx context.Context) error {
 	return a.targetAdd(ctx, m, "", "", false, false)
 }
 
+// targetAdd adds the target at location, or asks for one. name may be empty. With history, it copies the existing
+// backups there, and with programs the restore programs. Then it offers a recovery sheet that names the new target.
 func (a *app) targetAdd(ctx context.Context, m *machine.Machine, location, name string, history, programs bool) error {
 	a.working("Measuring your files")
 	need := sizeOfFolders(ctx, m)
@@ -105,6 +107,7 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, location, name 
 	}
 	ask.Settle(ctx)
 
+	// Read the settings again, because they now contain the target.
 	if m, err = a.openToWrite(); err != nil {
 		return err
 	}
@@ -113,13 +116,13 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, location, name 
 		return err
 	}
 	a.warn(checkup.DiskRisk(added))
-	a.welcome(ctx, added, need, programs)
+	a.prepareNewTarget(ctx, added, need, programs)
 
 	var gaps []report.Gap
 	if history {
 		gaps = a.copyHistory(ctx, m, added)
 	}
-	if err := a.applied(ctx, m.Settings); err != nil {
+	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return err
 	}
 
@@ -128,7 +131,8 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, location, name 
 	return errors.Join(incomplete, a.offerSheet(ctx, staleBefore))
 }
 
-// sizeOfFolders returns the size of the files that m backs up. For very many files, it returns only a part.
+// sizeOfFolders returns the size of the files that m backs up. It stops after 30 seconds, so for very many files, it
+// returns only a part.
 func sizeOfFolders(ctx context.Context, m *machine.Machine) (size int64) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -205,7 +209,7 @@ func (a *app) targetEdit(ctx context.Context, m *machine.Machine, args []string)
 	if err := config.SetAccessKey(a.configFile, edited); err != nil {
 		return err
 	}
-	if err := a.applied(ctx, m.Settings); err != nil {
+	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return err
 	}
 	a.done("coffer uses the new access key for %q.", edited.Name)
@@ -247,6 +251,8 @@ func (a *app) chooseBucket(ctx context.Context, m *machine.Machine, name string)
 	return t, nil
 }
 
+// targetRemove takes a target out of the settings, and out of the vault's metadata. It deletes no backups, and warns of
+// data that may exist only there. Then it offers a new recovery sheet.
 func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []string) error {
 	t, err := m.Target(args[0])
 	if err != nil {
@@ -259,6 +265,7 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 		err := fmt.Errorf("the objects of the S3 endpoint are being moved to %q", t.Name)
 		return hint(err, "Give the move up first: coffer s3 move --cancel")
 	}
+
 	pinned, err := t.CountPinned(ctx)
 	if err != nil {
 		return err
@@ -266,6 +273,7 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 	if err := config.Remove(a.configFile, "target", t.Name); err != nil {
 		return err
 	}
+
 	if pinned > 0 {
 		a.note("! %q has %s from before many files were deleted or changed. Keep it, unless you have all these files.",
 			t.Name, human.Count(pinned, "backup"))
@@ -274,13 +282,13 @@ func (a *app) targetRemove(ctx context.Context, m *machine.Machine, args []strin
 		a.note("! A move may have left S3 objects at %q, in the folder s3/%s. They stay there.", t.Name, leftover)
 	}
 
-	err = a.applied(ctx, m.Settings)
+	err = a.reloadService(ctx, m.Settings)
 	if err == nil {
 		a.done("Nothing is backed up to %q any more. The backups there stay.", t.Name)
 	}
 	err = errors.Join(err, a.dropFromMetadata(ctx, t))
 
-	// m still has the old settings.
+	// m still has the old settings, so sheet.Check says which pages were stale before the removal.
 	return errors.Join(err, a.offerSheet(ctx, sheet.Check(m)))
 }
 

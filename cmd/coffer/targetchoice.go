@@ -42,6 +42,7 @@ func (a *app) chooseTarget(ctx context.Context, location string, yes bool, need 
 		return hint(usagef("where should the backups go?"), "coffer setup --target PLACE, or coffer target add PLACE")
 	}
 
+	// A mistake in a question gets a remedy, unless it has its own hint.
 	return a.askTarget(ctx, whereTo, need, func(t config.Target) error {
 		err := use(t)
 		_, remedy := explain(err)
@@ -80,6 +81,8 @@ func isBucket(t config.Target) bool {
 func (a *app) newTarget(ctx context.Context, location string) (config.Target, error) {
 	t, err := targetAt(location)
 	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
+
+	// A key with a session token is temporary, so it is not saved.
 	if err == nil && isBucket(t) && access != "" && os.Getenv("AWS_SESSION_TOKEN") == "" {
 		err = a.testKeys(ctx, &t, access, secret)
 	}
@@ -280,6 +283,8 @@ func (a *app) askKeys(ctx context.Context, t config.Target, accept acceptTarget)
 	return err
 }
 
+// testKeys tries an access key at the bucket t, and stores it for t. A visit only reads, and keeps the key in memory.
+// Otherwise, the test also writes, and the key is saved in files.
 func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret string) error {
 	a.working("Trying the access key")
 
@@ -305,9 +310,9 @@ func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret str
 	return nil
 }
 
-// welcome warns if a new target has less than need bytes free. With programs, or after a dialogue, it copies the
-// restore programs there, if any computer can read its disk.
-func (a *app) welcome(ctx context.Context, t *machine.Target, need int64, programs bool) {
+// prepareNewTarget warns if a new target has less than need bytes free. With programs, or after a dialogue, it copies
+// the restore programs there, if any computer can read its disk.
+func (a *app) prepareNewTarget(ctx context.Context, t *machine.Target, need int64, programs bool) {
 	// This is no error, because compression may be enough.
 	if free, err := t.Backend().Free(ctx); err == nil && free < need {
 		a.note("! %q has %s free, but your files have %s, so they may not fit.",

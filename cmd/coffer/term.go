@@ -107,6 +107,7 @@ func (a *app) interactive() bool {
 
 // printJSON prints the result of a command.
 func (a *app) printJSON(v any) error {
+	// prepareJSON changes its argument, so it needs a pointer to a copy of v.
 	all := reflect.New(reflect.TypeOf(v))
 	all.Elem().Set(reflect.ValueOf(v))
 	prepareJSON(all)
@@ -118,6 +119,7 @@ func (a *app) printJSON(v any) error {
 		return err
 	}
 
+	// Replace each marked byte with its escape. See firstMark.
 	_, err := a.out.Write(markedByte.ReplaceAllFunc(b.Bytes(), func(m []byte) []byte {
 		r, _ := utf8.DecodeRune(m)
 		return fmt.Appendf(nil, `\udc%02x`, r-firstMark)
@@ -132,6 +134,7 @@ const firstMark = 0x10ff00
 
 var markedByte = regexp.MustCompile(`[\x{10ff80}-\x{10ffff}]`)
 
+// markBytes replaces each byte of s that is not UTF-8 with a private character. See [firstMark].
 func markBytes(s string) string {
 	var b strings.Builder
 	for len(s) > 0 {
@@ -190,7 +193,7 @@ func (a *app) askSecret(ctx context.Context, prompt string) (string, error) {
 	before, err := term.GetState(fd)
 	if err == nil {
 		// Turn the echo off before the prompt, so a fast typist's password stays hidden.
-		err = hush(fd)
+		err = disableEcho(fd)
 	}
 	if err != nil {
 		return "", fmt.Errorf("reading from the terminal: %w", err)
@@ -281,4 +284,5 @@ func (a *app) readSecret(path string) (string, error) {
 	return s, nil
 }
 
+// maxSecret limits the bytes that [app.readSecret] reads.
 const maxSecret = 64 << 10

@@ -63,7 +63,8 @@ up. It changes no backup, and leaves no key or settings. It serves the page unti
 	return cmd
 }
 
-// webOrWizard shows a running setup, or the page of the service, or begins the wizard.
+// webOrWizard shows a running setup, or the page of the service, or begins the wizard. The wizard is the page that
+// offers the setup and the recovery. With print, webOrWizard only prints the link.
 func (a *app) webOrWizard(ctx context.Context, print bool) error {
 	links, err := service.SetupLinks(ctx, config.UsualStateDir())
 	if err == nil {
@@ -88,7 +89,7 @@ func (a *app) webOrWizard(ctx context.Context, print bool) error {
 	})
 }
 
-// web shows the page of a machine.
+// web shows the page of a machine. For a visit, this process serves the page until ctx is done.
 func (a *app) web(ctx context.Context, m *machine.Machine, print bool) error {
 	if m.Visit != nil {
 		return service.ServeVisit(ctx, m, 0, func(links service.Links) error {
@@ -163,6 +164,7 @@ func openPage(ctx context.Context, links service.Links) error {
 		return launch(ctx, "xdg-open", links.Own)
 	}
 
+	// Without a link that others may see, a private file leads the browser to the secret link.
 	redirect := []byte(`<!doctype html><meta charset="utf-8"><title>coffer</title>` +
 		`<meta http-equiv="refresh" content="0; url=` + html.EscapeString(links.Secret) + `">`)
 	if service.AtLogin {

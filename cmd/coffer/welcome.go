@@ -109,6 +109,9 @@ func (v *visitPage) begin(ctx context.Context, a *app) error {
 	v.serving.Go(func() error {
 		err := service.ServeVisit(v.ctx, m, service.IdleLimit, show)
 		err = errors.Join(err, endVisit(m))
+
+		// Once the page is served, begin has returned, and serveWizard receives the error. Before that, begin receives
+		// it.
 		if v.links.Load() != nil {
 			return err
 		}
