@@ -25,7 +25,8 @@ func (a *appSettings) addFlags(flags *pflag.FlagSet) {
 	flags.IntVar(&a.MaxAccounts, "max-accounts", 0, "admit no new user of an app if this server has `N` passwords")
 }
 
-// update returns the settings after these flags have changed them.
+// update returns the settings after these flags have changed them, and an error if the result is not valid. "--app
+// none" also removes the limit of accounts.
 func (a appSettings) update(flags appSettings) (appSettings, error) {
 	if slices.Equal(flags.Apps, []string{none}) {
 		a = appSettings{}

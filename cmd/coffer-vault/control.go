@@ -24,7 +24,7 @@ import (
 // socket returns the path of the control socket. Only root and the user that runs the server can open it.
 func socket(dir string) string { return filepath.Join(dir, "control") }
 
-// serveControl answers on the control socket until ctx is done.
+// serveControl answers the commands of [ask] on the control socket until ctx is done. The command "/stop" calls stop.
 func serveControl(ctx context.Context, dir string, n *node.Node, keys keystore.Location, stop func()) error {
 	// A server that was killed has left its socket.
 	os.Remove(socket(dir))

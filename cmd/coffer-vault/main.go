@@ -71,6 +71,7 @@ func hinted(err error, hint string) error {
 	return &hintedError{err, hint, exitFailure}
 }
 
+// wrongUsage gives err the exit status for a mistake in the command line of c. It returns nil for nil.
 func wrongUsage(c *cobra.Command, err error) error {
 	if err == nil {
 		return nil

@@ -79,6 +79,7 @@ func openAndRun(ctx context.Context, dir string, s *settings) error {
 		return err
 	}
 
+	// node.New reads the ledger. The garbage collector is stricter meanwhile, and stays so if the vault is large.
 	loaded := collector.LimitVault()
 	n, err := node.New(node.Config{
 		Dir:         dir,
@@ -128,6 +129,7 @@ func (s *server) run(ctx context.Context) error {
 	notify.Ready()
 	defer notify.Stopping()
 
+	// The cause is the error of the part that has stopped first. A requested stop is no error.
 	cancel(s.node.Run(ctx))
 	if cause := context.Cause(ctx); !errors.Is(cause, context.Canceled) {
 		return cause

@@ -72,7 +72,7 @@ func allowTPM(ctx context.Context, device string) error {
 		"BindPaths=-" + device + "\n" +
 		"DeviceAllow=" + device + " rw\n"
 
-	// The group root would open more than the TPM.
+	// The service joins the group of the device, unless that is the group root, which would open more than the TPM.
 	gid := info.Sys().(*syscall.Stat_t).Gid
 	if group, err := user.LookupGroupId(fmt.Sprint(gid)); err == nil && gid != 0 {
 		text += "SupplementaryGroups=" + group.Name + "\n"

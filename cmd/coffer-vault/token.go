@@ -45,8 +45,9 @@ func addTokenFlags(flags *pflag.FlagSet, s *keystore.Settings) {
 	flags.BoolVar(&s.Wrap, "hsm-wrap", false, "let the module only wrap the keys, so that it needs no room for them")
 }
 
-// chooseToken returns the token that the flags name for a new server in dir. Its paths are absolute, because the
-// service has another working directory.
+// chooseToken returns the token that the flags name for a new server in dir. A token keeps the server's keys: a TPM, a
+// PKCS#11 module, or SoftHSM on the disk, which the zero value means. Its paths are absolute, because the service has
+// another working directory.
 func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings, err error) {
 	wantsTPM := flags.TPM != "" && flags.TPM != none
 	hasModuleFlags := flags != keystore.Settings{TPM: flags.TPM}
@@ -65,6 +66,7 @@ func chooseToken(flags keystore.Settings, dir string) (chosen keystore.Settings,
 		chosen.TPM, err = filepath.Abs(flags.TPM)
 		return chosen, err
 	case flags.TPM == "" && dir == defaultDir:
+		// Without flags, the service tries the TPM, and uses SoftHSM if this fails at the first start.
 		return keystore.Settings{TPM: defaultTPM, Optional: true}, nil
 	}
 	return chosen, nil
@@ -99,6 +101,8 @@ func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, err
 	if err != nil {
 		return old, usageError(err)
 	}
+
+	// No flag sets Optional, so it must not count as a difference.
 	token.Optional = old.Optional
 	if token != old {
 		hint := undoWrongFlags(dir) + ". Otherwise " + beginAgain
@@ -140,9 +144,11 @@ func hasKeys(dir string) bool {
 	return !errors.Is(err, os.ErrNotExist) || keystore.Created(dir)
 }
 
-// openKeys opens the token of the server. At the first start, it creates the keys.
+// openKeys opens the token of the server. At the first start, it creates the keys. It adds a hint to each known error.
 func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 	store, err := keystore.Open(dir, s)
+
+	// A ledger shows that the server has run before. Missing keys are then lost, and must not be recreated.
 	_, ledgerErr := os.Stat(filepath.Join(dir, "ledger"))
 	if errors.Is(err, keystore.ErrNoIdentity) && errors.Is(ledgerErr, os.ErrNotExist) {
 		store, err = keystore.Create(dir, s)
