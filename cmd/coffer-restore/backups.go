@@ -23,7 +23,7 @@ import (
 	"coffer/upstream"
 )
 
-// saved is the present backup of one folder.
+// saved is the present backup of one folder: the newest complete backup, or a later checkpoint that continues it.
 type saved struct {
 	*snapshot.Snapshot
 	repo    *backup.Repo
@@ -39,16 +39,20 @@ func (s saved) unfinished() bool {
 	return !slices.ContainsFunc(s.all, func(b choose.Backup) bool { return b.Source == s.Source && !b.Incomplete })
 }
 
-// contents is what a disk can give.
+// contents is what a disk can give: the backups of its folders, the reasons why files may be missing or old, and the
+// files of large losses.
 type contents struct {
 	saved []saved
 	gaps  []choose.Gap
 	lost  []lost
 }
 
-// openBackups chooses the backups that keys open on the disk b. It returns an error only if there are none.
+// openBackups chooses the present backup of each folder that keys open on the disk b, and finds the files of large
+// losses. Damage to other backups becomes a gap. It returns an error only if no backup is usable.
 func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (contents, error) {
 	var list []saved
+
+	// The search for lost files needs all backups with all keys, and the repository of each.
 	var sides []loss.Side
 	repos := make(map[*snapshot.Snapshot]*backup.Repo)
 
@@ -91,6 +95,8 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 // A machine that was replaced counts as a part of its successor, whatever their names are. So its backups appear only
 // for the folders that the successor has never saved.
 func present(repo *backup.Repo, all []*snapshot.Snapshot) []saved {
+	// Group the backups by machine, the newest first. So own[0] is the newest backup of a machine. If several machines
+	// continue a backup, the machine with the same host name gets it.
 	var machines [][]choose.Backup
 	for _, s := range slices.Backward(all) {
 		successor := func(own []choose.Backup) bool { return own[0].Continues(s) }
@@ -107,10 +113,13 @@ func present(repo *backup.Repo, all []*snapshot.Snapshot) []saved {
 	}
 
 	var list []saved
+
 	for _, own := range slices.Backward(machines) {
 		folders := choose.Present(own, time.Time{})
 		for _, b := range slices.Backward(folders) {
 			s := saved{Snapshot: b.Snapshot, repo: repo, host: own[0].Host, machine: own[0].Host, all: own}
+
+			// Such a folder keeps the name of its own machine, and uses none of the successor's backups.
 			if b.Host != s.host && hiddenBySuccessor(b, folders) {
 				s.machine = b.Host
 				ofSuccessor := func(other choose.Backup) bool { return !b.Continues(other.Snapshot) }
@@ -156,6 +165,8 @@ func plan(ctx context.Context, list []saved) contents {
 			c.gaps = append(c.gaps, choose.Unreadable(b, err))
 			continue
 		}
+
+		// The backup of a folder around s has replaced it.
 		if chosen.Parts[0].Backup.Source != s.Source {
 			continue
 		}
@@ -169,6 +180,7 @@ func plan(ctx context.Context, list []saved) contents {
 		c.gaps = append(c.gaps, slices.DeleteFunc(chosen.Gaps, noBackup)...)
 	}
 
+	// Report the sources of each machine that have no backup with any key.
 	for _, host := range slices.Sorted(maps.Keys(hosts)) {
 		for _, source := range choose.Missing(hosts[host]) {
 			c.gaps = append(c.gaps, choose.Unsaved(source))
@@ -225,13 +237,17 @@ func (s saved) topWithSlash() string {
 // addOlderKey adds the present backups with one key to list, which contains those with newer keys.
 //
 // A backup with an older key never replaces a complete one with a newer key, because a thief may have forged it. If it
-// is much later, the list gets both, because the owner may have continued with the older key.
+// is much later, the list gets both, because the owner may have continued with the older key. "Much later" is a day or
+// more.
 func addOlderKey(list, older []saved) []saved {
 	for _, s := range older {
 		sameFolder := func(o saved) bool {
 			sameMachine := s.Continues(o.Snapshot) || o.Continues(s.Snapshot)
 			return sameMachine && o.Source == s.Source && o.repo != s.repo
 		}
+
+		// Leave s out if a newer key has this folder, unless s is complete and that backup is unfinished or a day
+		// older.
 		replaced := slices.ContainsFunc(list, func(o saved) bool {
 			recentEnough := !o.unfinished() && s.Time.Sub(o.Time) < 24*time.Hour
 			return sameFolder(o) && (s.unfinished() || recentEnough)
@@ -240,6 +256,7 @@ func addOlderKey(list, older []saved) []saved {
 			continue
 		}
 
+		// s replaces an unfinished backup with a newer key. Otherwise, it becomes an additional entry.
 		unfinished := slices.IndexFunc(list, func(o saved) bool { return sameFolder(o) && o.unfinished() })
 		if unfinished >= 0 {
 			list[unfinished] = s

@@ -39,6 +39,8 @@ func targetsIn(list js.Value) (all []*files) {
 			continue
 		}
 		top, name := match[1], match[2]
+
+		// Skip names that would need decoding.
 		if layout.Path(name) != name+"=" {
 			continue
 		}
@@ -99,6 +101,7 @@ type blob struct{ js.Value }
 
 func (b blob) size() int64 { return int64(b.Get("size").Float()) }
 
+// ReadAt blocks until the browser has read the bytes, so it must not run in a callback of JavaScript.
 func (b blob) ReadAt(p []byte, off int64) (n int, err error) {
 	done := make(chan js.Value)
 	settled := js.FuncOf(func(_ js.Value, a []js.Value) any {
@@ -107,6 +110,7 @@ func (b blob) ReadAt(p []byte, off int64) (n int, err error) {
 	})
 	defer settled.Release()
 
+	// One callback receives both outcomes of the promise: the bytes, or an error.
 	b.Call("slice", off, off+int64(len(p))).Call("arrayBuffer").Call("then", settled, settled)
 	result := <-done
 	if !result.InstanceOf(js.Global().Get("ArrayBuffer")) {
@@ -134,6 +138,7 @@ func (w *blobWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// flush moves the buffered bytes into a Blob, which frees their memory in this program.
 func (w *blobWriter) flush() {
 	a := js.Global().Get("Uint8Array").New(len(w.buf))
 	js.CopyBytesToJS(a, w.buf)

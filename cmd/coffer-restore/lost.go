@@ -11,7 +11,8 @@ import (
 	"coffer/backup/snapshot"
 )
 
-// lost contains the files of an open loss.
+// lost contains the files of an open loss. A loss means that many files of a folder were deleted or encrypted. It is
+// open until the files are back, or the owner has accepted it.
 type lost struct {
 	of    saved
 	text  string // what has happened
@@ -22,6 +23,7 @@ type lost struct {
 // findLost adds the open losses of the saved folders to c. all are the backups on the disk, with all keys.
 func (c *contents) findLost(ctx context.Context, all []loss.Side, repos map[*snapshot.Snapshot]*backup.Repo) {
 	for _, s := range c.saved {
+		// Collect the backups of this folder from this machine and its predecessors.
 		q := loss.Query{Now: s.repo.Side(s.Snapshot)}
 		var snapshots []*snapshot.Snapshot
 		for _, b := range all {
@@ -30,6 +32,7 @@ func (c *contents) findLost(ctx context.Context, all []loss.Side, repos map[*sna
 				snapshots = append(snapshots, b.Snapshot)
 			}
 		}
+
 		notice := loss.NoticeOf(s.Source, snapshots)
 		if !notice.Open() {
 			continue

@@ -62,6 +62,7 @@ type restorer struct {
 	asks bool // a user can answer questions
 }
 
+// run parses the flags, gets the key, and restores all backups on the disk.
 func (r *restorer) run(ctx context.Context) error {
 	from := flag.String("from", "", "the `FOLDER` with the backups; default the folder of this program")
 	paper := flag.String("paper-key", "", "read the paper key from this `FILE`")
@@ -136,7 +137,8 @@ func (r *restorer) askKeys(ctx context.Context, b upstream.Backend, public keyri
 	return keys, err
 }
 
-// restore writes each backup to TO/MACHINE/PATH.
+// restore writes each backup to TO/MACHINE/PATH. Lost files and newer files from other backups get separate folders. It
+// returns an error if a file was not written, or if files may be missing or old.
 func (r *restorer) restore(ctx context.Context, all contents, to string) error {
 	to, err := r.destination(to)
 	if err != nil {
@@ -249,8 +251,8 @@ func restoreLost(ctx context.Context, all []lost, to string) (failed int, err er
 	return failed, nil
 }
 
-// restoreNewer writes each folder that has newer files in another backup once more, into a separate folder. Heirs have
-// no other way to choose a backup.
+// restoreNewer handles the gaps that say that another backup has newer files of a folder. It restores the folder from
+// that backup, too, below "Newer files". Heirs have no other way to choose a backup.
 func restoreNewer(ctx context.Context, all contents, to string) error {
 	for _, s := range all.saved {
 		i := slices.IndexFunc(all.gaps, func(g choose.Gap) bool {
@@ -261,7 +263,9 @@ func restoreNewer(ctx context.Context, all contents, to string) error {
 		}
 
 		later := all.gaps[i].Other
-		name, _ := later.Inside(s.part.Path) // the gap comes from this path
+
+		// The gap comes from this path, so the later backup covers it.
+		name, _ := later.Inside(s.part.Path)
 		dir := s.below(filepath.Join(to, "Newer files"))
 		options := restore.Options{To: dir, Paths: []string{name}, Strip: true}
 		result, err := s.repo.Restore(ctx, later.Snapshot, options)
