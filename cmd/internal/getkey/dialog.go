@@ -18,6 +18,9 @@ import (
 
 // Dialog asks a person for the backup key: as a paper key, as two sheets, or with a card and a password. Call its
 // methods inside [ask.Steps], so that the person can go back and choose another way.
+//
+// A way is one of these methods. A sheet is the paper of one heir, and a kit is the file at a target with which two
+// sheets open the key. A card has the address of a vault, and a code.
 type Dialog struct {
 	keyring.Public // of the backups, as far as they are found; if there is a card, the password is enough
 
@@ -97,6 +100,8 @@ func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
 			return nil, err
 		}
 	}
+
+	// Each remaining way has found the vault of a card.
 	return d.AskPassword(ctx)
 }
 
@@ -113,6 +118,8 @@ func (d *Dialog) askWay(ctx context.Context) (string, error) {
 		Shortcut: func(line string) (string, bool) { return typedMark + line, MayBeginKey(line) },
 		Check:    func(answer ask.Answer) error { return d.checkWay(ctx, answer[0]) },
 	}
+
+	// A line that was typed earlier is the answer. If it has a mistake, the question shows this mistake.
 	if d.Typed != "" {
 		way := typedMark + d.Typed
 		d.Typed = ""
@@ -132,7 +139,7 @@ func (d *Dialog) askWay(ctx context.Context) (string, error) {
 // MayBeginKey reports whether a line is long enough to be meant as [Dialog.Typed], and not as the number of a choice.
 func MayBeginKey(line string) bool { return len(line) > 3 }
 
-// checkWay returns an error if an answer of [Dialog.askWay] cannot lead to a key.
+// checkWay returns an error if an answer of [Dialog.askWay] cannot lead to a key. For a card, it also finds the vault.
 func (d *Dialog) checkWay(ctx context.Context, way string) error {
 	line, typed := strings.CutPrefix(way, typedMark)
 	switch {
@@ -150,16 +157,17 @@ func (d *Dialog) checkWay(ctx context.Context, way string) error {
 		return errhint.With(new(keyring.HeirSheet).Set(1, line), compare)
 	}
 
-	card, noCard := client.ParseCard(line)
+	// The typed line begins no paper. Use it as a card, or guess what it was meant to be, to explain the mistake.
+	card, cardErr := client.ParseCard(line)
 	likeCard := strings.ContainsAny(line, ".:") || len(strings.Fields(line)) == 2
 	switch {
-	case noCard == nil:
+	case cardErr == nil:
 		return d.UseCard(ctx, card)
 	case likeCard:
-		return errhint.With(fmt.Errorf("this looks like a card: %w", noCard), "Compare it with your card.")
+		return errhint.With(fmt.Errorf("this looks like a card: %w", cardErr), "Compare it with your card.")
 	default:
-		_, noPaper := keyring.ParsePaperLine(1, line)
-		return errhint.With(fmt.Errorf("this looks like a key: %w", noPaper), compare)
+		_, paperErr := keyring.ParsePaperLine(1, line)
+		return errhint.With(fmt.Errorf("this looks like a key: %w", paperErr), compare)
 	}
 }
 

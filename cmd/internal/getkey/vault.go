@@ -51,6 +51,7 @@ func (d *Dialog) working(what string) { d.Face.Progress(what, 0, 0) }
 
 // askCard asks for a card, until it finds the vault.
 func (d *Dialog) askCard(ctx context.Context) error {
+	// ParseCard needs an address, so any address serves to check the code alone.
 	checkCode := func(code string) error {
 		_, err := client.ParseCard("localhost " + code)
 		return toCompare(err)
@@ -99,13 +100,16 @@ func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 
 		keys, err := d.try(ctx, answer[0])
 		mistake = explainTry(err)
+
+		// The password was right, or another password cannot help.
 		if mistake == nil {
 			return keys, err
 		}
 	}
 }
 
-// checkPassword returns an error for a text that must not become a try, unless it begins a paper that can work.
+// checkPassword returns an error for a text that must not cost a try. It accepts the beginning of a paper key or of a
+// usable sheet, because [Dialog.AskPassword] then asks for the rest of that paper.
 func (d *Dialog) checkPassword(text string) error {
 	switch {
 	case strings.TrimSpace(text) == "":
@@ -149,7 +153,7 @@ func (d *Dialog) tryAndWait(ctx context.Context) ([]seal.Key, error) {
 		away, ok := errors.AsType[*client.Unreachable](err)
 		slow := ok && !away.Retry.IsZero()
 
-		// Honest servers count a guess after each wait, so more waits cannot help.
+		// Honest servers count a guess after each wait, so more waits than remaining tries cannot help.
 		if !slow || waits == left {
 			return keys, err
 		}
