@@ -93,7 +93,8 @@ func (s *Store) SetBucketTags(ctx context.Context, name, tags string) error {
 	})
 }
 
-// putBucket stores the settings of a bucket, and deletes their previous file. The caller holds its lock.
+// putBucket stores the settings of a bucket, and deletes their previous file. The caller holds its lock. b.Generation
+// must name the previous file, or be 0 for a new bucket. putBucket sets it to the new generation.
 func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (err error) {
 	previous := b.Generation
 	b.Generation, err = s.index.Next()
@@ -197,10 +198,11 @@ func (s *Store) removeBucket(ctx context.Context, at location, b *index.Bucket) 
 		return err
 	}
 
+	// The generation 0 makes write record a deletion.
 	remove := func(ctx context.Context) error { return s.sweep(ctx, at, files) }
 	keep := func(c *index.Change) {
 		c.DropBucket(at.bucket)
-		s.bury(c, at, b.Generation, true)
+		s.recordDeletion(c, at, b.Generation, true)
 	}
 	return s.write(ctx, at, 0, remove, keep)
 }

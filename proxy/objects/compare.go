@@ -51,7 +51,8 @@ type comparison struct {
 	how  reconcileOptions
 	seed maphash.Seed
 
-	// unlisted has the hashes of the versions that the listing has not shown yet; true if they need no request.
+	// unlisted contains the versions of the index that the listing has not shown yet, by the hash of file name and
+	// stamp. The value is true if a listed file with this name and stamp needs no request.
 	unlisted map[uint64]bool
 	buckets  map[string]*listedBucket
 	bytes    int64 // of the files of all versions
@@ -63,7 +64,8 @@ type listedBucket struct {
 	hasVersions bool // other than null versions
 }
 
-// compare lists the backend. It sends a request only for objects that look different than in the last listing.
+// compare lists the backend. It sends a request only for objects that look different than in the last listing. It
+// reconciles these objects with the index, and then records the foreign files and the total size.
 func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 	start := time.Now().Round(0)
 	var mu sync.Mutex
@@ -85,6 +87,8 @@ func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 	slices.Sort(foreign)
 	s.foreign.Store(&foreign)
 	s.lastSize.Store(c.bytes)
+
+	// A backend that lists late may hide files from before the start of this store, until LateAfter has passed.
 	if !s.backend.ListsLate() || start.Sub(s.opened) >= LateAfter {
 		s.compared.Store(true)
 	}
@@ -94,6 +98,7 @@ func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 
 // run reconciles the listed files, then the versions that the listing lacks, and then the buckets.
 func (c *comparison) run(ctx context.Context) error {
+	// At first, all versions count as unlisted. reconcileListing removes those that it finds.
 	err := c.eachVersion(func(at location, o *index.Object) error {
 		name := at.file(o.Envelope)
 		c.index.Seen(max(o.Generation, o.Envelope))
@@ -117,6 +122,7 @@ func (c *comparison) run(ctx context.Context) error {
 	return c.index.Complete()
 }
 
+// hash returns the key of a file in c.unlisted. A file whose stamp has changed gets another key.
 func (c *comparison) hash(name, stamp string) uint64 {
 	return maphash.Comparable(c.seed, [2]string{name, stamp})
 }
@@ -140,8 +146,10 @@ func (s *Store) eachVersion(fn func(location, *index.Object) error) error {
 	})
 }
 
-// reconcileListing reconciles the files that the backend lists. Those of one location are neighbours in the listing.
+// reconcileListing reconciles the listed files that need a request. The files of one location are neighbours in the
+// listing, so it collects files until the location changes, and reconciles them together.
 func (c *comparison) reconcileListing(ctx context.Context) error {
+	// In a takeover with an empty index, reconcile need not search the index for each version.
 	how := c.how
 	how.rebuild = how.takeover && len(c.unlisted) == 0
 
@@ -178,10 +186,13 @@ func (c *comparison) reconcileListing(ctx context.Context) error {
 	})
 }
 
-// classify examines a name in the listing. wanted means that it is a file of a version, which needs a request.
+// classify examines a name in the listing. It sets wanted for a file of a version, which the caller must reconcile. It
+// skips unchanged files, reports foreign files, and collects the settings of buckets for mendBuckets.
 func (c *comparison) classify(ctx context.Context, info upstream.Info) (at location, f file, wanted bool, err error) {
 	f = file{size: info.Size, stamp: fmt.Sprint(info.ETag, info.Size, info.ModTime.UnixNano())}
 	h := c.hash(info.Name, f.stamp)
+
+	// The file looks as it did when it was last verified.
 	if c.unlisted[h] {
 		delete(c.unlisted, h)
 		return at, f, false, nil
@@ -190,6 +201,7 @@ func (c *comparison) classify(ctx context.Context, info upstream.Info) (at locat
 	at, f.generation, err = c.parseName(ctx, info.Name)
 	switch {
 	case errors.Is(err, upstream.ErrNotExist):
+		// The file was deleted after the listing had shown it.
 		return at, f, false, nil
 	case c.damaged(ctx, err):
 		// If this is a damaged version with a long name, reconcileUnlisted also marks it as lost.
@@ -206,7 +218,8 @@ func (c *comparison) classify(ctx context.Context, info upstream.Info) (at locat
 	return at, f, true, nil
 }
 
-// reconcileUnlisted asks for each version that the listing lacks, because a backend may list late.
+// reconcileUnlisted asks for each version that the listing lacks, because a backend may list late. On its way through
+// the index, it also sums up the sizes, and notes which buckets have versions.
 func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 	return c.parallel(ctx, c.how, func(reconcile func(location, []file) error) error {
 		return c.eachVersion(func(at location, o *index.Object) error {
@@ -221,7 +234,8 @@ func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 	})
 }
 
-// parallel calls each, and waits for its calls of reconcile, which run in the background.
+// parallel calls each with a function that reconciles a location in the background, under the lock of its key. It waits
+// for all these calls. Their first error takes precedence over the error of each.
 func (s *Store) parallel(
 	ctx context.Context, how reconcileOptions, each func(reconcile func(location, []file) error) error,
 ) error {
@@ -242,6 +256,7 @@ func (s *Store) parallel(
 
 // mendBuckets reconciles the settings of all buckets, and writes those again that the backend has lost.
 func (c *comparison) mendBuckets(ctx context.Context) error {
+	// Add the buckets of the index that the comparison has not seen yet.
 	err := c.index.Buckets(func(name string, _ *index.Bucket) bool {
 		c.bucket(name)
 		return true
@@ -253,12 +268,16 @@ func (c *comparison) mendBuckets(ctx context.Context) error {
 	return err
 }
 
-// mendBucket makes sure that a bucket with objects has settings. The caller holds its lock.
+// mendBucket reconciles the settings of a bucket, writes them again if their file is lost, and deletes their damaged
+// files. If the index lacks the settings, too, it derives them from the objects. The caller holds the lock of the
+// bucket.
 func (c *comparison) mendBucket(ctx context.Context, at location, listed *listedBucket) error {
 	empty, err := c.index.Empty(at.bucket)
 	if err != nil {
 		return err
 	}
+
+	// Another endpoint can have deleted only an empty bucket. If the bucket has objects, missing settings are lost.
 	how := c.how
 	how.takeover = how.takeover && empty
 	found, err := c.reconcileBucket(ctx, at, listed.settings, how)
@@ -266,6 +285,7 @@ func (c *comparison) mendBucket(ctx context.Context, at location, listed *listed
 		return err
 	}
 
+	// Settings that do not open may be those of a bucket that another endpoint has created.
 	createdByOther := how.takeover && len(found.damaged) > 0
 	if found.known == nil && (!empty || createdByOther) {
 		c.log.Warn("the settings of a bucket are lost, and are derived from its objects",
@@ -352,6 +372,8 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 		return err
 	}
 	at, generation, err := s.parseName(ctx, name)
+
+	// No write uses a name that belongs to no location, so this deletion needs no lock.
 	if s.missingOrDamaged(ctx, err) {
 		return s.backend.Delete(ctx, name)
 	}
@@ -384,6 +406,7 @@ func (s *Store) giveUp(ctx context.Context, at location) error {
 		return err
 	}
 
+	// The marker gets a new file. It keeps its Generation, and so its place among the versions of the key.
 	o := *old
 	o.Lost = false
 	o.Envelope, err = s.index.Next()

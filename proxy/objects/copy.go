@@ -48,7 +48,8 @@ func (s *Store) Copy(
 		return nil, err
 	}
 
-	// Find out whether the attributes are too large before anything changes.
+	// Find out whether the attributes are too large before anything changes. The generations are not known yet, so the
+	// trial uses the longest numbers.
 	trial := *o
 	trial.Generation = math.MaxUint64
 	trial.Envelope = math.MaxUint64
@@ -78,7 +79,7 @@ func (w *Write) copyOf(source *index.Object) *index.Object {
 
 // copyFile lets the backend copy the file of src. The envelope of the copy contains the attributes of o.
 func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *index.Object) error {
-	options, err := s.options(at, o, true)
+	options, err := s.putOptions(at, o, true)
 	if err != nil {
 		return err
 	}

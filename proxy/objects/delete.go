@@ -99,6 +99,7 @@ func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, 
 		return nil, err
 	}
 
+	// Find all files of the version, also those that the index does not use.
 	var known uint64
 	if o != nil {
 		known = o.Envelope
@@ -112,14 +113,17 @@ func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, 
 		if o != nil {
 			c.DropObject(at.bucket, at.key, o)
 		}
-		s.bury(c, at, 0, true)
+		s.recordDeletion(c, at, 0, true)
 	}
+
+	// The backend has nothing to delete. Record the deletion anyway, for a failed write that arrives late.
 	if len(files) == 0 {
 		c := s.index.Change()
 		keep(c)
 		return nil, c.Commit()
 	}
 
+	// The generation 0 makes write record a deletion.
 	remove := func(ctx context.Context) error { return s.sweep(ctx, at, files) }
 	return o, s.write(ctx, at, 0, remove, keep)
 }
@@ -128,6 +132,8 @@ func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, 
 // of the index finds it.
 func (s *Store) putMarker(ctx context.Context, d Deletion, b *index.Bucket) (Deleted, error) {
 	w := &Write{Bucket: d.Bucket, Key: d.Key}
+
+	// While versioning is suspended, the marker is the null version.
 	if b.Versioning == "Enabled" {
 		w.version = newVersion()
 	}

@@ -24,20 +24,21 @@ const (
 	ownModified   = "x-coffer-modified"   // envelope: ns since 1970, if it differs from the record's
 )
 
-// envelope returns metadata with the envelope that binds o to its location. If replaced is true, the envelope also
-// contains the attributes of o, because the footer of the object has other attributes.
-func (s *Store) envelope(at location, o *index.Object, replaced bool) (map[string]string, error) {
+// envelope returns metadata with the envelope that binds o to its location. With withAttributes, the envelope also
+// contains the attributes of o. A copy needs this, because its footer still has the attributes of its source.
+func (s *Store) envelope(at location, o *index.Object, withAttributes bool) (map[string]string, error) {
 	e := seal.Envelope{Object: o.ID, Generation: o.Envelope, Deleted: o.Marker, Headers: make(map[string]string)}
-	if replaced {
+	if withAttributes {
 		e.Replaced = true
 		e.Meta = o.Meta
 		maps.Copy(e.Headers, o.Headers)
 		e.Headers[ownModified] = strconv.FormatInt(o.Modified, 10)
 	}
 
-	// The generation is 0 while the content is still being sent.
+	// The envelope needs the generation of the version only if it differs from that of the file. o.Generation is 0
+	// while the content is still being sent. Then the footer gets it later.
 	hasOwnGeneration := o.Generation != 0 && o.Generation != o.Envelope
-	if replaced || hasOwnGeneration {
+	if withAttributes || hasOwnGeneration {
 		e.Headers[ownGeneration] = strconv.FormatUint(o.Generation, 10)
 	}
 	if at.version != "" {
@@ -66,6 +67,8 @@ func (s *Store) openEnvelope(at location, info upstream.Info) (seal.Envelope, er
 // footerRecord returns what the footer of an object contains.
 func footerRecord(at location, o *index.Object) seal.Record {
 	headers := maps.Clone(o.Headers)
+
+	// The generation in the envelope is not that of the version, so the footer records the latter.
 	if o.Generation != o.Envelope {
 		if headers == nil {
 			headers = make(map[string]string, 1)
@@ -128,8 +131,8 @@ func (s *Store) checkStored(at location, o *index.Object, info upstream.Info) er
 	return nil
 }
 
-// unchanged reads the stored object that info describes. It fails if another object has replaced it.
-func (s *Store) unchanged(name string, info upstream.Info) seal.Source {
+// unchangedSource returns a Source that reads the file that info describes. A read fails if the ETag has changed.
+func (s *Store) unchangedSource(name string, info upstream.Info) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
 		body, current, err := s.backend.Get(ctx, name, off, n)
 		if err != nil {
@@ -143,7 +146,8 @@ func (s *Store) unchanged(name string, info upstream.Info) seal.Source {
 	}
 }
 
-// inspectWith opens the envelope and the footer of a stored object.
+// inspectWith opens the envelope and the footer of a file, and checks that they belong together. It returns the row for
+// the index, and the table of parts if the object was uploaded in parts.
 func (s *Store) inspectWith(
 	ctx context.Context, at location, info upstream.Info, src seal.Source,
 ) (*index.Object, []seal.Part, error) {
@@ -169,7 +173,7 @@ func (s *Store) inspectWith(
 	return o, stored.Parts(), nil
 }
 
-// describe combines the envelope and the footer of a stored object.
+// describe builds the row for the index from the envelope and the footer of a file.
 func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Object) (*index.Object, error) {
 	footer := stored.Record()
 	o := &index.Object{
@@ -199,6 +203,7 @@ func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Obj
 		o.Meta = e.Meta
 	}
 
+	// The version has the generation of its file, unless the envelope or the footer names another one.
 	if text := cmp.Or(e.Headers[ownGeneration], footer.Headers[ownGeneration]); text != "" {
 		generation, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
@@ -207,6 +212,7 @@ func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Obj
 		o.Generation = generation
 	}
 
+	// Clients must not see coffer's own attributes.
 	o.Headers = maps.Clone(o.Headers)
 	maps.DeleteFunc(o.Headers, func(name, _ string) bool { return strings.HasPrefix(name, ownPrefix) })
 	return o, nil

@@ -21,12 +21,12 @@ var ErrEpoch = errors.New("another endpoint has used the storage meanwhile")
 
 // epochGuard finds out whether the epoch of a store has ended.
 type epochGuard struct {
-	ask    Epoch
-	fresh  time.Duration // epochCheckInterval; shorter in tests
-	first  uint64        // see [Epoch]
-	number uint64        // of the epoch in which the store was opened
-	asked  atomic.Int64  // Unix nanoseconds: the monotonic clock stops while the machine sleeps
-	asking singleflight.Group
+	ask       Epoch
+	interval  time.Duration // epochCheckInterval; shorter in tests
+	first     uint64        // see [Epoch]
+	number    uint64        // of the epoch in which the store was opened
+	confirmed atomic.Int64  // in Unix nanoseconds, because the monotonic clock stops while the machine sleeps
+	asking    singleflight.Group
 }
 
 // inEpoch calls do, and cancels its context when another endpoint takes over the backend. The other endpoint waits
@@ -50,7 +50,7 @@ func (s *Store) inEpoch(ctx context.Context, do func(context.Context) error) err
 
 // watchEpoch calls cancel when another endpoint takes over the backend. It returns when ctx is done.
 func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) {
-	tick := time.NewTicker(s.epoch.fresh)
+	tick := time.NewTicker(s.epoch.interval)
 	defer tick.Stop()
 
 	for {
@@ -66,10 +66,10 @@ func (s *Store) watchEpoch(ctx context.Context, cancel context.CancelCauseFunc) 
 }
 
 // CheckEpoch returns an error if another endpoint has written to the backend since the store was opened, or is writing
-// now.
+// now. It trusts a confirmation for epochCheckInterval, and concurrent callers share one request.
 func (s *Store) CheckEpoch(ctx context.Context) error {
-	age := time.Duration(time.Now().UnixNano() - s.epoch.asked.Load())
-	askedRecently := age >= 0 && age < s.epoch.fresh
+	age := time.Duration(time.Now().UnixNano() - s.epoch.confirmed.Load())
+	askedRecently := age >= 0 && age < s.epoch.interval
 	if s.epoch.ask == nil || askedRecently {
 		return nil
 	}
@@ -89,9 +89,11 @@ func (g *epochGuard) confirm(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// first is the epoch since which only this endpoint has written. It changes if another one came between.
 	if first != g.first {
 		return ErrEpoch
 	}
-	g.asked.Store(now)
+	g.confirmed.Store(now)
 	return nil
 }

@@ -51,7 +51,7 @@ func TestEpochEndsLongWrites(t *testing.T) {
 	}
 	s.backend = slow{s.backend}
 	var began atomic.Int64
-	s.epoch.fresh = 100 * time.Millisecond
+	s.epoch.interval = 100 * time.Millisecond
 	s.epoch.ask = func(context.Context) (first, number uint64, err error) {
 		if time.Now().UnixNano()-began.Load() > int64(500*time.Millisecond) {
 			first = 1 // the other endpoint has the backend now

@@ -53,6 +53,8 @@ func (s *Store) allFiles(ctx context.Context, at location, known uint64, lost bo
 		generations = []uint64{known}
 	}
 	generations = withFiles(generations, s.strays.files(at))
+
+	// After a complete comparison, only a lost version can have further files. Otherwise, ask the backend.
 	if s.compared.Load() && !lost {
 		return generations, nil
 	}
@@ -80,25 +82,28 @@ func (s *Store) deleteFile(ctx context.Context, name string) error {
 	return s.backend.Delete(ctx, name)
 }
 
-// reconcileStrays reconciles the strays of each location whose last stray is from before a time, and forgets them. It
-// also looks for younger strays of deleted versions, because a new index would take such a file for the current one.
+// reconcileStrays looks for the files that failed requests may have left. If the last failure of a location was before
+// the given time, it reconciles the strays of the location and forgets them. Of younger strays, it looks only for those
+// of deleted versions, because a new index would take such a file for the current one.
+//
+// It returns the last error, and stops early if the backend is unavailable.
 func (s *Store) reconcileStrays(ctx context.Context, before time.Time) error {
-	var failures error
+	var lastErr error
 	for at, of := range s.strays.snapshot() {
 		var err error
 		if of.last.Before(before) {
 			err = s.locked(ctx, at, func() error { return s.finishStrays(ctx, at) })
 		} else {
-			err = s.reconcileBuried(ctx, at, of.files)
+			err = s.reconcileDeleted(ctx, at, of.files)
 		}
 		if err != nil {
-			failures = fmt.Errorf("looking for the files of failed requests: %w", err)
+			lastErr = fmt.Errorf("looking for the files of failed requests: %w", err)
 		}
 		if errors.Is(err, upstream.ErrUnavailable) || ctx.Err() != nil {
 			break
 		}
 	}
-	return failures
+	return lastErr
 }
 
 // finishStrays reconciles the strays of a location for the last time. The caller holds its lock.
@@ -111,18 +116,19 @@ func (s *Store) finishStrays(ctx context.Context, at location) error {
 	return err
 }
 
-// reconcileBuried deletes those of the files that have arrived although their version was deleted afterwards.
-func (s *Store) reconcileBuried(ctx context.Context, at location, files []file) error {
+// reconcileDeleted deletes those of the files that have arrived although their version was deleted afterwards.
+func (s *Store) reconcileDeleted(ctx context.Context, at location, files []file) error {
 	deleted, err := s.index.Deletion(at.Name())
 	if err != nil {
 		return err
 	}
 
-	buried := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.generation > deleted })
-	if len(buried) == 0 {
+	// Keep only the files that the deletion covers. The others were written after it.
+	covered := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.generation > deleted })
+	if len(covered) == 0 {
 		return nil
 	}
-	return s.locked(ctx, at, func() error { return s.reconcile(ctx, at, buried, reconcileOptions{}) })
+	return s.locked(ctx, at, func() error { return s.reconcile(ctx, at, covered, reconcileOptions{}) })
 }
 
 // strays are files that the backend may have although the index does not use them, because a write or a deletion has

@@ -55,6 +55,8 @@ func (s *Store) CopyTo(ctx context.Context, dst *Store, progress func(Progress))
 
 	// The copies keep their generations, which order the versions of a key.
 	dst.index.Seen(s.index.Last())
+
+	// Damage in dst is no reason to stop. GiveUp deletes it, and mirror copies these versions again.
 	if err := dst.CheckSound(ctx); err != nil && !errors.Is(err, ErrUnsound) {
 		return err
 	}
@@ -157,6 +159,7 @@ func (s *Store) copyBuckets(ctx context.Context, dst *Store) error {
 
 	for name, want := range buckets {
 		err := dst.withBucket(ctx, name, func(at location, old *index.Bucket) error {
+			// Generations of settings belong to one store. putBucket needs that of the file in dst, which it replaces.
 			b := *want
 			b.Generation = 0
 			if old != nil {
@@ -178,7 +181,7 @@ func (s *Store) copyBuckets(ctx context.Context, dst *Store) error {
 // attempt. It also copies the records of deletions, because a failed write of that attempt may still arrive.
 func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
 	err := dst.eachVersion(func(at location, o *index.Object) error {
-		if wanted, err := s.has(at, o); err != nil || wanted {
+		if wanted, err := s.hasSameVersion(at, o); err != nil || wanted {
 			return err
 		}
 		return dst.locked(ctx, at, func() error {
@@ -190,6 +193,7 @@ func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
 		return err
 	}
 
+	// The buckets that s lacks are empty now, so they can be deleted.
 	buckets, err := dst.allBuckets()
 	if err != nil {
 		return err
@@ -204,6 +208,7 @@ func (s *Store) copyDeletions(ctx context.Context, dst *Store) error {
 		}
 	}
 
+	// Copy the records of deletions, except for names that are in use again.
 	return s.index.EachDeletion(func(n index.Name) error {
 		if exists, err := dst.exists(n); err != nil || exists {
 			return err
@@ -229,8 +234,9 @@ func (s *Store) exists(n index.Name) (bool, error) {
 	return b != nil, err
 }
 
-// has reports whether s has a version that clients cannot tell from o. at may be a location in another store.
-func (s *Store) has(at location, o *index.Object) (bool, error) {
+// hasSameVersion reports whether s has a version that clients cannot tell from o. at may be a location in another
+// store.
+func (s *Store) hasSameVersion(at location, o *index.Object) (bool, error) {
 	own, err := s.index.Object(at.bucket, at.key, o.Generation)
 	if err != nil || own == nil {
 		return false, err
@@ -242,7 +248,7 @@ func (s *Store) has(at location, o *index.Object) (bool, error) {
 
 // copyVersion encrypts v again for dst, unless dst has it.
 func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
-	if copied, err := dst.has(v.at, v.Object); err != nil || copied {
+	if copied, err := dst.hasSameVersion(v.at, v.Object); err != nil || copied {
 		return err
 	}
 	if err := s.CheckEpoch(ctx); err != nil {
@@ -257,6 +263,7 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 		return err
 	}
 
+	// The copy keeps its Generation, but gets a new file. Stamp and Deleting describe the old file.
 	o := *v.Object
 	o.Stamp = ""
 	o.Deleting = false
@@ -270,6 +277,7 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 	}
 	defer content.Close()
 
+	// If the copy fails, source shows whether the read from s was the cause.
 	source := &watchedReader{Reader: content}
 	err = dst.locked(ctx, at, func() error {
 		old, err := dst.index.Version(at.bucket, at.key, o.VersionID())
@@ -285,7 +293,8 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 	return err
 }
 
-// explainRead handles the error of a read of v. If the file is missing or damaged, v is lost from now on.
+// explainRead handles the error of a read of v. If the file is missing or damaged, v is lost from now on, and the error
+// is ErrUnsound. If v was deleted or replaced meanwhile, explainRead returns nil.
 func (s *Store) explainRead(ctx context.Context, v *Version, failed error) error {
 	if !s.missingOrDamaged(ctx, failed) {
 		return failed
@@ -313,7 +322,8 @@ func (r *watchedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// sendCopy stores content as the file of o. It updates o and parts, which describe the source of the copy.
+// sendCopy encrypts content with a new data key, and stores it as the file of o. At first, o and parts describe the
+// source of the copy. sendCopy updates them to describe the new file.
 func (s *Store) sendCopy(
 	ctx context.Context, at location, o *index.Object, parts []seal.Part, content io.Reader,
 ) error {
@@ -323,7 +333,7 @@ func (s *Store) sendCopy(
 	}
 	o.ID = key.ID()
 	o.Header = key.Header()
-	options, err := s.options(at, o, false)
+	options, err := s.putOptions(at, o, false)
 	if err != nil {
 		return err
 	}
@@ -339,6 +349,7 @@ func (s *Store) sendCopy(
 		return err
 	}
 
+	// A large object is sent while it is encrypted. Its sealed size is known only at the end.
 	up := startTransfer(func(body io.Reader) error {
 		_, err := s.backend.Put(ctx, name, body, -1, options)
 		return err
@@ -417,7 +428,7 @@ func (s *Store) verifyCopy(ctx context.Context, dst *Store) error {
 // checkContainedIn returns an error if other lacks a version of s.
 func (s *Store) checkContainedIn(other *Store) error {
 	return s.eachVersion(func(at location, o *index.Object) error {
-		has, err := other.has(at, o)
+		has, err := other.hasSameVersion(at, o)
 		if err != nil {
 			return err
 		}

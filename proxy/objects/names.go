@@ -28,7 +28,7 @@ const (
 
 func (s *Store) prefix() string { return upstream.ObjectsFolder(s.keys.RepositoryID()) }
 
-// location is one version of one object.
+// location is one version of one key, or the settings of a bucket. Each write to it creates a new file.
 type location struct {
 	bucket, key, version string // version "" is the null version, key "" the bucket itself
 	name                 string // of its files in the backend, without the generation
@@ -73,6 +73,8 @@ func (s *Store) locate(bucket, key, version string) (location, error) {
 func cutGeneration(name string) (rest string, generation uint64, ok bool) {
 	cut := max(len(name)-generationDigits, 0)
 	generation, err := strconv.ParseUint(name[cut:], 16, 64)
+
+	// Accept only the spelling that [location.file] produces. The generation 0 means "no file".
 	ok = err == nil && generation > 0 && location{name: name[:cut]}.file(generation) == name
 	return name[:cut], generation, ok
 }
@@ -101,6 +103,7 @@ func (s *Store) parseName(ctx context.Context, name string) (at location, genera
 		}
 	}
 
+	// The sealed name of a long key contains only a MAC. Then the key itself is in the envelope.
 	at.key, err = s.keys.OpenName(at.bucket, sealed)
 	if !errors.Is(err, seal.ErrLongName) {
 		return at, generation, err

@@ -110,8 +110,9 @@ func uploadEnded(err error) error {
 	return err
 }
 
-// spoolPart seals a part into a local file.
+// spoolPart encrypts a part into a durable file in the spool, and adds the part to the index.
 func (s *Store) spoolPart(ctx context.Context, in *incomingPart) (err error) {
+	// The random ending keeps concurrent attempts for the same part apart.
 	in.part.Spool = fmt.Sprintf("%s-%d-%s", in.upload.ID, in.part.Number, newVersion())
 	path := filepath.Join(s.spoolDir(), in.part.Spool)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
@@ -211,7 +212,8 @@ func (s *Store) UploadVersion(bucket, key, id string) string {
 	return ""
 }
 
-// completed returns the object that an upload has created, or nil.
+// completed returns the object that an upload has created, or nil. The id of an upload ends with a part of the id of
+// its object; see newUploadID.
 func (s *Store) completed(bucket, key, id string) (*index.Object, error) {
 	return s.index.Find(bucket, key, func(o *index.Object) bool { return strings.HasSuffix(id, uploadEnding(o.ID)) })
 }
@@ -258,7 +260,7 @@ func (s *Store) Complete(ctx context.Context, w *Write, id string, choose Choose
 	return o, s.removeSpool(all)
 }
 
-// assemble joins the chosen parts.
+// assemble joins the chosen parts in the backend, and makes the result the newest version of its key.
 func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen Choice) (*index.Object, error) {
 	key, err := seal.OpenObjectKey(s.keys, u.Object.Header, "")
 	if err != nil {
@@ -308,6 +310,7 @@ func describeParts(u *index.Upload, chosen Choice) []seal.Part {
 		}
 	}
 
+	// As in S3, the ETag is the MD5 of the parts' MD5s, followed by the number of parts.
 	o.ETag = fmt.Sprintf("%s-%d", hex.EncodeToString(sums.Sum(nil)), len(chosen.Parts))
 	return table
 }
@@ -323,6 +326,7 @@ func (s *Store) join(
 		return err
 	}
 
+	// Sum up the size of the file, and list the parts that the backend already has.
 	o.Sealed = int64(len(footer))
 	var sent []upstream.Part
 	for i, part := range parts {
@@ -332,6 +336,8 @@ func (s *Store) join(
 		}
 	}
 
+	// The footer becomes one more part. But a spooled part is too small to be followed by another part, or has the
+	// highest number. So it is sent with the footer at its end.
 	last := parts[len(parts)-1]
 	number := last.Number + 1
 	size := int64(len(footer))

@@ -108,7 +108,8 @@ func (s *Store) Put(ctx context.Context, w *Write, body Body) (*index.Object, er
 	return o, s.putStream(ctx, w, at, body, o)
 }
 
-// putSmall seals the whole body in memory before it changes anything.
+// putSmall encrypts the whole body in memory, and sends nothing until the body is complete and correct. Then it locks
+// the key, and sends the object with one request.
 func (s *Store) putSmall(ctx context.Context, w *Write, at location, body Body, o *index.Object) error {
 	const usualFooter = 1024
 	sealed := bytes.NewBuffer(make([]byte, 0, seal.SealedSize(body.Size())+usualFooter))
@@ -135,7 +136,7 @@ func (s *Store) putSealed(
 	}
 	setSealing(o, sealer, int64(sealed.Len()))
 
-	options, err := s.options(at, o, false)
+	options, err := s.putOptions(at, o, false)
 	if err != nil {
 		return err
 	}
@@ -147,7 +148,8 @@ func (s *Store) putSealed(
 // correct, so an incomplete object never becomes visible. It does not lock the key earlier, because a client may take
 // hours to send the body.
 func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body, o *index.Object) (err error) {
-	// The envelope is sent before the content, so it needs a generation and the id of the object now.
+	// The envelope is sent before the content, so the file needs its generation and the id of the object now. The
+	// version gets its own, later generation in replace.
 	o.Envelope, err = s.index.Next()
 	if err != nil {
 		return err
@@ -157,7 +159,7 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body,
 		return err
 	}
 	o.ID = key.ID()
-	options, err := s.options(at, o, false)
+	options, err := s.putOptions(at, o, false)
 	if err != nil {
 		return err
 	}
@@ -166,6 +168,7 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body,
 		return err
 	}
 
+	// Begin the request. It sends whatever the sealer writes.
 	name := at.file(o.Envelope)
 	sending, stopSending := context.WithCancel(ctx)
 	defer stopSending()
@@ -183,8 +186,9 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body,
 	}
 	setContent(o, body.Digests())
 
+	// replace calls sendEnd while it holds the lock of the key.
 	sendEnd := func(ctx context.Context) error {
-		// The request began before this context, which is cancelled if the epoch ends.
+		// This ctx is cancelled if the epoch ends. The request began with another context, so pass the cancellation on.
 		detach := context.AfterFunc(ctx, stopSending)
 		defer detach()
 
@@ -208,7 +212,8 @@ func streamSize(body Body, o *index.Object, at location) (int64, error) {
 		return -1, nil
 	}
 
-	// The final footer has the same length as the footer of this copy.
+	// Measure the footer with a trial description. Its fields already have their final length. The final generation
+	// will differ from that of the envelope, which adds a header to the footer, so the trial needs such a value, too.
 	trial := *o
 	setContent(&trial, body.Digests())
 	trial.Generation = o.Envelope + 1
@@ -232,8 +237,8 @@ func setSealing(o *index.Object, sealer *seal.Writer, size int64) {
 	o.Sealed = size
 }
 
-// options returns the options of the request that stores o. Set replaced if the footer contains outdated attributes.
-func (s *Store) options(at location, o *index.Object, replaced bool) (upstream.PutOptions, error) {
-	meta, err := s.envelope(at, o, replaced)
+// putOptions returns the options of the request that stores o. They contain its envelope; see [Store.envelope].
+func (s *Store) putOptions(at location, o *index.Object, withAttributes bool) (upstream.PutOptions, error) {
+	meta, err := s.envelope(at, o, withAttributes)
 	return upstream.PutOptions{Meta: meta}, err
 }

@@ -71,6 +71,7 @@ func (s *Store) Parts(v *Version) ([]seal.Part, error) {
 // Refresh handles the error of a failed read of v. If another version has replaced v, in the index or in the backend,
 // Refresh returns true: find the version again and repeat the read. Otherwise, it marks a damaged version as lost.
 func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bool, err error) {
+	// A copy into a part fails with ErrNoUpload if the backend has dropped the upload. This says nothing about v.
 	if !s.missingOrDamaged(ctx, failed) || errors.Is(failed, index.ErrNoUpload) {
 		return false, failed
 	}
@@ -100,6 +101,7 @@ func (s *Store) refreshLocked(ctx context.Context, v *Version, failed error) (ag
 		}
 	}
 
+	// If v is no longer in the index, the caller must find the version again. Otherwise, v is lost.
 	if known == nil {
 		return true, nil
 	}

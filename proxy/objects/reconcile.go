@@ -22,7 +22,7 @@ const smallSealed = 128 << 10
 type reconcileOptions struct {
 	deleted  bool // this endpoint has tried to delete the object
 	takeover bool // another endpoint may have written or deleted it
-	rebuild  bool // the index does not have it
+	rebuild  bool // the index was empty, so adopt need not search it
 
 	read    Selection         // the versions whose content is verified, too
 	foreign func(name string) // gets the files that belong to no version; may be nil
@@ -83,7 +83,8 @@ func (s *Store) reconcileListed(ctx context.Context, at location) error {
 	return s.reconcile(ctx, at, files, reconcileOptions{})
 }
 
-// adopt opens the files that the index does not know, and adds the newest one to the index.
+// adopt opens the files that the index does not know, and adds the newest one to the index. It sorts the other files
+// into outdated and unreadable ones, and deletes nothing.
 func (s *Store) adopt(ctx context.Context, at location, files []file, how reconcileOptions) (found survey, err error) {
 	// The search takes long for a key with many versions.
 	if !how.rebuild {
@@ -98,6 +99,7 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 	}
 
 	for _, f := range files {
+		// Skip the file of the known version, unless the file did not open, and its row was made from the name alone.
 		old := found.known
 		isKnown := old != nil && old.Envelope == f.generation
 		if isKnown && old.Described() {
@@ -117,6 +119,7 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 			return found, err
 		}
 
+		// The file is outdated if a deletion covers it, or if the index has a newer one.
 		written := max(stored.Generation, stored.Envelope)
 		isNewest := isKnown || old == nil || stored.Newer(old)
 		if written <= found.deleted || !isNewest {
@@ -124,6 +127,7 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 			continue
 		}
 
+		// Adopt the file. The file that the index had before is outdated now.
 		s.index.Seen(written)
 		c := s.index.Change()
 		c.ReplaceObject(at.bucket, at.key, old, stored, parts)
@@ -179,11 +183,14 @@ func (s *Store) reconcileKnown(
 	ctx context.Context, at location, found *survey, files []file, how reconcileOptions,
 ) error {
 	o := found.known
+
+	// Only a file in the listing of a comparison has a stamp.
 	var stamp string
 	if i := slices.IndexFunc(files, func(f file) bool { return f.generation == o.Envelope }); i >= 0 {
 		stamp = files[i].stamp
 	}
 
+	// Check the envelope and the size of the file, unless adopt has just read them.
 	var err error
 	switch {
 	case !o.Described():
@@ -192,29 +199,33 @@ func (s *Store) reconcileKnown(
 		err = s.checkFile(ctx, at, o)
 	}
 
-	// Only a comparison has the time to read a lost object again.
-	read := how.read.has(at.file(o.Envelope)) || (o.Lost && stamp != "")
-	if err == nil && read {
+	// Verify the content if the caller has selected it. Also verify a lost version, which may be back. Only a
+	// comparison has the time for this.
+	readContent := how.read.has(at.file(o.Envelope)) || (o.Lost && stamp != "")
+	if err == nil && readContent {
 		err = s.verify(ctx, at, o)
 	}
+
+	// An error that shows neither loss nor damage, such as a timeout, says nothing about the file.
 	gone := errors.Is(err, upstream.ErrNotExist)
 	if err != nil && !gone && !s.damaged(ctx, err) {
 		return err
 	}
 
-	// An endpoint deletes older files first. If one is left, the backend has been rolled back.
+	// A missing file is no loss if this or another endpoint has deleted it. But an endpoint deletes older files first.
+	// If one is left, the backend has been rolled back.
 	deletedByOther := how.takeover && !o.Lost && len(found.outdated) == 0
 	o.Deleting = o.Deleting || how.deleted
 	if gone && (o.Deleting || deletedByOther) {
 		c := s.index.Change()
 		c.DropObject(at.bucket, at.key, o)
-		s.bury(c, at, o.Generation, o.Deleting)
+		s.recordDeletion(c, at, o.Generation, o.Deleting)
 		found.known = nil
 		return c.Commit()
 	}
 
 	// A lost version becomes sound only after its content was verified.
-	lost := err != nil || (o.Lost && !read)
+	lost := err != nil || (o.Lost && !readContent)
 	return s.mark(ctx, at, o, lost, stamp)
 }
 
@@ -243,7 +254,7 @@ func (s *Store) sweepOutdated(ctx context.Context, at location, generations []ui
 	return nil
 }
 
-// mark records whether a version is lost.
+// mark records in the index whether a version is lost, and the stamp of its file.
 func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost bool, stamp string) error {
 	if lost {
 		// Another endpoint may have deleted it.
@@ -257,9 +268,12 @@ func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost boo
 	return c.CommitLater()
 }
 
-// bury records that the version with this generation is gone. If the deletion is sure, no earlier write may come back,
-// not even a failed one. Otherwise, the backend may only have hidden this version, so it may come back.
-func (s *Store) bury(c *index.Change, at location, generation uint64, sure bool) {
+// recordDeletion adds to c that the files of a location are deleted up to some generation, so that adopt refuses them.
+//
+// sure means that this endpoint has asked for the deletion. Then the record covers all writes so far, even failed ones,
+// and generation is not used. Otherwise, the backend may only have hidden the version with this generation. Then the
+// record covers only older writes, so that the version can come back.
+func (s *Store) recordDeletion(c *index.Change, at location, generation uint64, sure bool) {
 	upTo := generation - 1
 	if sure {
 		upTo = s.index.Last()
@@ -286,17 +300,20 @@ func (s *Store) reconcileBucket(
 		return found, s.sweepOutdated(ctx, at, outdated, how)
 	}
 
+	// Check the file of the settings that the index has.
 	_, err = s.readBucket(ctx, at.file(found.known.Generation))
 	gone := errors.Is(err, upstream.ErrNotExist)
 	if err != nil && !gone && !s.damaged(ctx, err) {
 		return found, err
 	}
 
+	// A missing file is no loss if an endpoint has deleted the bucket. If an older file is left, the backend has been
+	// rolled back instead.
 	deletedByOther := how.takeover && len(outdated) == 0
 	if gone && (how.deleted || deletedByOther) {
 		c := s.index.Change()
 		c.DropBucket(at.bucket)
-		s.bury(c, at, found.known.Generation, how.deleted)
+		s.recordDeletion(c, at, found.known.Generation, how.deleted)
 		found.known = nil
 		return found, c.Commit()
 	}
@@ -359,18 +376,20 @@ func (s *Store) inspect(ctx context.Context, at location, f file) (*index.Object
 		return nil, nil, err
 	}
 	o, parts, err := s.inspectWith(ctx, at, info, src)
+
+	// The name of a file is not authenticated, so its generation must match the envelope.
 	if err == nil && o.Envelope != f.generation {
 		return nil, nil, ErrOther
 	}
 	return o, parts, err
 }
 
-// fetch describes a stored object, and returns a source of its bytes. If listed is the size of a small object, one
-// request is enough.
-func (s *Store) fetch(ctx context.Context, name string, listed int64) (upstream.Info, seal.Source, error) {
-	if listed == 0 || listed > smallSealed {
+// fetch describes a file, and returns a source of its bytes. listedSize is its size in a listing, or 0 if unknown.
+// fetch reads a small file into memory with one request. For any other file, each read of the source is a request.
+func (s *Store) fetch(ctx context.Context, name string, listedSize int64) (upstream.Info, seal.Source, error) {
+	if listedSize == 0 || listedSize > smallSealed {
 		info, err := s.backend.Head(ctx, name)
-		return info, s.unchanged(name, info), err
+		return info, s.unchangedSource(name, info), err
 	}
 
 	body, info, err := s.backend.Get(ctx, name, 0, smallSealed)

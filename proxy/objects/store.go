@@ -6,6 +6,26 @@
 //
 // One S3 object is one object in the backend, in the format of package seal. FORMAT.md in the parent folder
 // describes names, metadata and the order of a write. All methods are safe for concurrent use.
+//
+// # Words
+//
+//   - A key is the name of an object in a bucket, as in S3. A key has one or more versions.
+//   - The null version is the version without an id. It is written while the bucket keeps no versions, and each such
+//     write replaces it. A delete marker is a version that says that the key is deleted.
+//   - A location is one version of one key, or the settings of a bucket.
+//   - A generation is a number that grows with each write. It orders the versions of a key.
+//   - A file is an object in the backend. Its name is a location and a generation, so each write creates a new file.
+//   - The envelope is sealed metadata of a file. It binds the content to its location, and repeats the generation in
+//     the file's name. The field [index.Object.Envelope] is this generation, not the envelope itself. It differs from
+//     [index.Object.Generation] if the file began before the version became visible, or was written again later.
+//   - The footer is the encrypted end of a file. It contains the ETag, the checksum and the attributes.
+//   - An epoch is the time in which one endpoint is the only writer of the backend. In a takeover, an endpoint imports
+//     the writes of others into its index. [Store.CheckEpoch] notices that another endpoint has taken over.
+//   - An intent is a row of the index which says that a write has begun. To resolve it is to ask the backend whether
+//     the write has arrived. To reconcile is to correct the index by the files of a location.
+//   - A version is lost if its file is missing or damaged, and sound otherwise. A file is foreign if it belongs to no
+//     version. A stray is a file that a failed write or deletion may have left.
+//   - The spool is a local folder for encrypted parts of uploads that cannot be sent yet.
 package objects
 
 import (
@@ -114,6 +134,8 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// The generations of this epoch begin above those of all earlier epochs.
 	ix.Seen(number << epochBits)
 
 	s := &Store{
@@ -122,7 +144,7 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 		index:   ix,
 		dir:     c.Dir,
 		log:     c.Log,
-		epoch:   epochGuard{ask: c.Epoch, fresh: epochCheckInterval, first: first, number: number},
+		epoch:   epochGuard{ask: c.Epoch, interval: epochCheckInterval, first: first, number: number},
 		opened:  time.Now().Round(0),
 	}
 	if !complete {
@@ -180,7 +202,8 @@ func (s *Store) tidyDaily(ctx context.Context) error {
 	err := errors.Join(compareErr, s.sweepUploads(ctx))
 	s.tidied = now
 
-	// Try again in an hour, because a listing is too expensive to repeat every minute.
+	// After an error or an incomplete comparison, try again in an hour, by pretending that the tasks ran 23 hours ago.
+	// A listing is too expensive to repeat every minute.
 	if err != nil || !s.compared.Load() {
 		s.tidied = now.Add(LateAfter - 24*time.Hour)
 	}
@@ -214,7 +237,8 @@ func (s *Store) CheckRoom(removal bool) error {
 // damaged reports whether err means that the backend cannot return an object as this endpoint wrote it. Trying again
 // does not help.
 func (s *Store) damaged(ctx context.Context, err error) bool {
-	// EIO means a bad sector, unless the whole disk is gone.
+	// EIO means a bad sector, unless the whole disk is gone. A disk that still works can say that an unused name does
+	// not exist.
 	if errors.Is(err, syscall.EIO) {
 		_, err := s.backend.Head(ctx, s.prefix()+"none")
 		return errors.Is(err, upstream.ErrNotExist)

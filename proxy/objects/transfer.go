@@ -22,6 +22,8 @@ func startTransfer(put func(io.Reader) error) *transfer {
 	t := &transfer{pipe: w, done: make(chan error, 1)}
 	go func() {
 		err := put(r)
+
+		// Nobody reads the pipe any more, so further writes must fail instead of blocking.
 		if err != nil {
 			r.CloseWithError(err)
 		} else {
@@ -44,7 +46,8 @@ func (t *transfer) close() error {
 	return t.wait()
 }
 
-// abort makes the request fail unless it has ended. It returns the first error.
+// abort makes the request fail because of err, unless it has ended. If the request fails for a reason of its own, abort
+// returns that reason. Otherwise, it returns err.
 func (t *transfer) abort(err error) error {
 	if t.ended {
 		return err

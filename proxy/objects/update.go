@@ -41,6 +41,7 @@ func (s *Store) rewrite(ctx context.Context, v *Version, headers map[string]stri
 		return err
 	}
 
+	// The version keeps its Generation, but gets a new file. Stamp and Deleting describe the old file.
 	o := *v.Object
 	o.Headers = headers
 	o.Stamp = ""

@@ -51,7 +51,7 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 	}
 
 	// The envelope is sent now, because the backend does not allow a change later.
-	options, err := s.options(at, o, false)
+	options, err := s.putOptions(at, o, false)
 	if err != nil {
 		return nil, err
 	}

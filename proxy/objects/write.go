@@ -44,6 +44,8 @@ func (s *Store) replaceLocked(
 	if err := s.resolve(ctx, at); err != nil {
 		return err
 	}
+
+	// Until a comparison is complete, the backend may have an object that the index lacks. The check must see it.
 	if w.Absent && !s.compared.Load() {
 		if err := s.reconcileListed(ctx, at); err != nil {
 			return err
@@ -58,11 +60,15 @@ func (s *Store) replaceLocked(
 	if err != nil {
 		return err
 	}
+
+	// The write began before the bucket kept versions. Now it must not destroy the null version.
 	replacesNullVersion := old != nil && at.version == ""
 	if replacesNullVersion && bucket.Versioning == "Enabled" {
 		return ErrVersioning
 	}
 
+	// The version gets its place in the order of writes. A file that is already being sent has an earlier generation in
+	// o.Envelope. Any other file gets the generation of its version.
 	o.Version = at.version
 	o.Generation, err = s.index.Next()
 	if err != nil {
@@ -90,6 +96,7 @@ func (s *Store) replacedVersion(at location, newest *index.Object) (*index.Objec
 	case at.version == "":
 		return s.index.Version(at.bucket, at.key, index.NullVersion)
 	default:
+		// A version with a new id replaces nothing.
 		return nil, nil
 	}
 }
@@ -98,6 +105,7 @@ func (s *Store) replacedVersion(at location, newest *index.Object) (*index.Objec
 // and the file of old is deleted. old may be nil. The caller holds the lock of the key and has called resolve.
 func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Object, parts []seal.Part,
 	do backendChange) error {
+	// Collect the generations of the files that are deleted after the write.
 	var replaced []uint64
 	if old != nil {
 		replaced = []uint64{old.Envelope}
@@ -131,9 +139,12 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 func (s *Store) write(
 	ctx context.Context, at location, generation uint64, do backendChange, keep func(*index.Change),
 ) error {
+	// Only the endpoint of the current epoch may write.
 	if err := s.CheckEpoch(ctx); err != nil {
 		return err
 	}
+
+	// After a crash, the intent makes the store ask the backend for the result.
 	intent := index.Intent{Name: at.Name(), File: generation}
 	if err := s.index.Begin(at.name, intent); err != nil {
 		return err
