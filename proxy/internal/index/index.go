@@ -4,6 +4,8 @@
 // Names are not encrypted on the disk, but values are. A committed [Change] is durable. An Index is safe for concurrent
 // use, but the caller must not change the same name concurrently. Everything in it except unfinished uploads can be
 // rebuilt from the backend.
+//
+// Package objects defines the words generation, envelope, epoch, intent, lost and null version.
 package index
 
 import (
@@ -30,7 +32,7 @@ import (
 
 const (
 	format          = 2
-	generationBlock = 1000
+	generationBlock = 1000 // generations that Next reserves with one write to the disk
 )
 
 var (
@@ -113,7 +115,8 @@ func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, 
 	return ix, ix.head.Built, nil
 }
 
-// prepare makes the open database ready for use in an epoch.
+// prepare makes the open database ready for use in an epoch. It checks the head, derives the key of the rows, and loads
+// the intents and the last generation.
 func (ix *Index) prepare(keys *seal.Keys, epoch uint64) error {
 	if err := ix.readHead(keys.RepositoryID()); err != nil {
 		return err
@@ -128,6 +131,7 @@ func (ix *Index) prepare(keys *seal.Keys, epoch uint64) error {
 	}
 	ix.aead = aead
 
+	// Another endpoint may have written since the epoch in the head, so the index needs a comparison again.
 	if ix.head.Epoch != epoch {
 		ix.head.Built = false
 		ix.head.Epoch = epoch
@@ -177,6 +181,7 @@ func (ix *Index) openDB() error {
 		return err
 	}
 
+	// The database is damaged. Begin with an empty one, which the caller rebuilds from the backend.
 	if err := ix.removeFiles(); err != nil {
 		return err
 	}
@@ -240,7 +245,7 @@ func (ix *Index) writeHead() error {
 
 // Complete records that the index was compared with the backend.
 func (ix *Index) Complete() error {
-	// Next stores the highest generation that was seen.
+	// Seen changes only the memory. Next makes sure that the disk has a generation above all that were seen.
 	if _, err := ix.Next(); err != nil {
 		return err
 	}

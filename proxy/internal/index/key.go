@@ -72,7 +72,8 @@ func prefixKey(kind byte, bucket, prefix string) []byte {
 	return b
 }
 
-// afterKey is higher than the keys of all rows of one name.
+// afterKey is higher than the keys of all rows of one name. The nine bytes 0xff sort after each ending of a row key,
+// such as the eight bytes of a generation.
 func afterKey(kind byte, bucket, name string) []byte {
 	return append(nameKey(kind, bucket, name), bytes.Repeat([]byte{0xff}, 9)...)
 }

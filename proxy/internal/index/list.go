@@ -66,6 +66,7 @@ func (ix *Index) Versions(bucket string, q Query, id string) (Page, error) {
 			// The client has deleted this version since, so the page begins with the remaining versions of the key.
 			from = nameKey(rowObject, bucket, q.After)
 		} else {
+			// The appended zero gives the first key after this version.
 			from = append(versionKey(rowObject, bucket, q.After, o.Generation), 0)
 			previous = q.After
 		}
@@ -96,6 +97,7 @@ func (ix *Index) start(kind byte, bucket string, q Query) []byte {
 	case q.After == "":
 		return prefixKey(kind, bucket, q.Prefix)
 	case q.Common(q.After) == q.After:
+		// The last page ended with a common prefix, so skip all names that have it.
 		return successor(prefixKey(kind, bucket, q.After))
 	}
 	return afterKey(kind, bucket, q.After)
@@ -137,6 +139,7 @@ func walk[T any](
 		return true, nil
 	}
 
+	// add sets from again if it stops at a common prefix. Otherwise, one scan completes the page.
 	for from != nil && q.Max > 0 {
 		begin := from
 		from = nil
