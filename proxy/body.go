@@ -77,6 +77,8 @@ func openBody(rq *request, content bool) (*body, error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// net/http also reports the size 0 if the header Content-Length is missing.
 	lacksLength := size == 0 && rq.Header.Get("Content-Length") == "" && !rq.payload.Chunked()
 	if content && lacksLength {
 		return nil, s3.ErrMissingLength
@@ -106,7 +108,8 @@ func openBody(rq *request, content bool) (*body, error) {
 
 // declaredSize returns the size of the plain content according to the headers, or -1 if it is unknown.
 func declaredSize(rq *request) (int64, error) {
-	// The header also counts for a plain body, so that chunks which the hash does not announce are too long.
+	// A client may send chunks without saying so in x-amz-content-sha256. Their framing must not be stored as content.
+	// So this header also counts for a plain body, and such a body is refused as too long.
 	decoded := rq.Header.Get("X-Amz-Decoded-Content-Length")
 	if decoded == "" && !rq.payload.Chunked() {
 		return rq.ContentLength, nil
@@ -134,6 +137,7 @@ func (b *body) prepareHashes(h http.Header, content bool) (err error) {
 		return s3.ErrInvalidRequest.WithMessage("x-amz-trailer needs a chunked body.")
 	}
 
+	// Compute each digest that the client declares. Content always needs an MD5 for its ETag, and a checksum.
 	if b.payload.Kind == sign.Hashed {
 		b.sha = sha256.New()
 	}
@@ -179,6 +183,8 @@ func (b *body) Digests() objects.Digests {
 		d.MD5 = b.md5.Sum(nil)
 	}
 	d.Checksum = seal.Checksum{Type: s3.FullObject, Algo: b.declared.Algorithm.String(), Value: s3.Encode(b.check)}
+
+	// The client's checksum was only for this part. The upload needs that of the default algorithm.
 	if b.crc != nil {
 		d.Checksum.Algo = s3.DefaultAlgorithm.String()
 		d.Checksum.Value = s3.Encode(b.crc)
@@ -188,6 +194,7 @@ func (b *body) Digests() objects.Digests {
 
 // peek reads the first readAhead bytes. If the body ends there, its size is known.
 func (b *body) peek() error {
+	// One more byte shows whether a body of exactly readAhead bytes ends there.
 	ahead := make([]byte, readAhead+1)
 	n, end, err := upstream.Fill(b.src.source, ahead)
 	if end {
@@ -232,6 +239,7 @@ func (b *body) CopyTo(w io.Writer) error {
 	if b.size < 0 || b.size > readAhead {
 		err = copyHashing(w, &b.src, b.hashes())
 	} else {
+		// The buffer must not be empty, even for an empty body.
 		buffer := make([]byte, min(b.size+1, seal.ChunkSize))
 		_, err = io.CopyBuffer(w, io.TeeReader(&b.src, b.hashes()), buffer)
 	}

@@ -30,10 +30,12 @@ func (p *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, out)
 }
 
-// createBucket accepts any region in the body, because the endpoint answers for all regions.
+// createBucket answers CreateBucket. It accepts any region in the body, because the endpoint answers for all regions.
 func (p *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 	var in s3.CreateBucket
 	err := readOptionalXML(rq, &in)
+
+	// Such a body may be an object whose bucket is in a host name that the endpoint does not know.
 	if errors.Is(err, s3.ErrMalformedXML) || errors.Is(err, s3.ErrEntityTooLarge) {
 		return s3.ErrMalformedXML.WithMessage("The request creates a bucket, but its body is no "+
 			"CreateBucketConfiguration. %s", hostHint)
@@ -91,6 +93,7 @@ func (p *Endpoint) deleteBucket(w http.ResponseWriter, rq *request) error {
 	return err
 }
 
+// getBucketLocation returns the region. Like S3, it returns an empty name for us-east-1.
 func (p *Endpoint) getBucketLocation(w http.ResponseWriter, rq *request) error {
 	var out s3.Location
 	if p.config.Region != defaultRegion {

@@ -47,7 +47,7 @@ func findSourceAt(rq *request, path, id string) (*objects.Version, error) {
 	return findVersion(make(http.Header), rq, bucket, key, id)
 }
 
-// copyObject lets the backend copy the encrypted object if possible; see copyVersion.
+// copyObject answers CopyObject. It lets the backend copy the encrypted object if possible; see copyVersion.
 func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	write, err := newWrite(rq)
 	if err != nil {
@@ -95,7 +95,7 @@ func describeSource(h http.Header, src *objects.Version) {
 }
 
 // copyVersion copies src. The content is encrypted again only if the copy needs another checksum, or has attributes
-// that are too large for an envelope.
+// that are too large for an envelope. write describes the copy, and asked has the attributes in the request.
 func copyVersion(
 	rq *request, write, asked *objects.Write, src *objects.Version, algorithm s3.Algorithm,
 ) (*index.Object, error) {

@@ -97,6 +97,7 @@ func (p *Endpoint) readForm(rq *request) (*form, error) {
 
 		name := strings.ToLower(part.FormName())
 		if name == "file" {
+			// The policy limits the size of the file, so the limit for fields ends here.
 			f.file = part
 			f.body.left = math.MaxInt64
 			return f, nil
@@ -145,6 +146,8 @@ func (f *form) insertFilename() error {
 	filename = filename[strings.LastIndexAny(filename, `/\`)+1:]
 
 	const variable = "${filename}"
+
+	// Limit the growth. Otherwise, a long name in many places could use much memory.
 	added := 0
 	for name, value := range f.fields {
 		added += strings.Count(value, variable) * len(filename)

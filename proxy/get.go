@@ -41,6 +41,8 @@ func findVersion(h http.Header, rq *request, bucket, key, id string) (*objects.V
 	case errors.Is(err, objects.ErrMarker):
 		h.Set("X-Amz-Delete-Marker", "true")
 		h.Set("X-Amz-Version-Id", v.Object.VersionID())
+
+		// S3 answers 405 if the request names the marker itself, and 404 if the marker only hides the key.
 		if id != "" {
 			h.Set("Last-Modified", s3.HTTPTime(v.Object.ModTime()))
 			return nil, s3.ErrMethodNotAllowed
@@ -193,6 +195,7 @@ var overrides = map[string]string{
 func describeObject(h http.Header, rq *request, v *objects.Version) {
 	o := v.Object
 	for name, value := range o.Headers {
+		// A response has only the number of the tags, which are stored as a URL query.
 		if name == s3.TagsAttribute {
 			h.Set("X-Amz-Tagging-Count", strconv.Itoa(strings.Count(value, "&")+1))
 			continue

@@ -43,7 +43,7 @@ func (p *Endpoint) checkHost(rq *request) error {
 		return nil
 	}
 
-	// The name of a bucket may contain dots.
+	// The name of a bucket may contain dots, so try the text before each dot.
 	for end, c := range host {
 		bucket := host[:end]
 		if c != '.' || !rq.accessKey.mayUse(bucket) {

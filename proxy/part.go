@@ -15,6 +15,7 @@ import (
 	"coffer/upstream"
 )
 
+// uploadPart stores the body as a part of an upload. The size of the part must be known before it is stored.
 func (p *Endpoint) uploadPart(w http.ResponseWriter, rq *request) error {
 	number, err := partNumber(rq.query.Get("partNumber"))
 	if err != nil {
@@ -61,6 +62,7 @@ func (b *body) choosePartChecksum(u *index.Upload) error {
 		return s3.ErrInvalidRequest.WithMessage("Checksum Type mismatch occurred, "+
 			"expected checksum Type: %s, actual checksum Type: %s", needed, b.declared.Algorithm)
 	default:
+		// The client has named no algorithm for this part, so that of the upload applies.
 		b.declared.Algorithm = needed
 		b.check = needed.Hasher()
 	}
@@ -98,6 +100,7 @@ func (p *Endpoint) completeUpload(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
+	// keepAlive may send the headers before the object exists, so they are set first.
 	id := rq.query.Get("uploadId")
 	describeWrite(w.Header(), rq.store.UploadVersion(rq.bucket, rq.key, id))
 	choose := func(u *index.Upload, stored []index.Part) (objects.Choice, error) {

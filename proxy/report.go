@@ -20,6 +20,7 @@ func (p *Endpoint) report(rq *request, err error) {
 		return
 	}
 
+	// A status of 5xx without a cause is a deliberate refusal, such as "not implemented".
 	failure, failed := errors.AsType[*s3.Error](err)
 	ourFault := failed && failure.Status >= http.StatusInternalServerError && failure.Cause != nil
 	provesBackend := err == nil && rq.op.proof && !rq.fromIndex

@@ -107,6 +107,8 @@ func (p *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	p.logRequest(a, rq, time.Since(start), err)
 	p.report(rq, err)
+
+	// sendError sets this status if it cannot send the error.
 	if err != nil && a.status == statusHungUp {
 		panic(http.ErrAbortHandler)
 	}
@@ -183,7 +185,8 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 	return p.serveAdmitted(w, rq)
 }
 
-// serveAdmitted finds the store and the bucket of a request that may run now, and calls its handler.
+// serveAdmitted finds the store and the bucket of a request that may run now, and calls its handler. It refuses a write
+// during a move, and if the disk of the state folder is full.
 func (p *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error) {
 	if !rq.op.body {
 		if err := refuseBody(rq); err != nil {

@@ -45,6 +45,7 @@ func (p *Endpoint) deleteTagging(w http.ResponseWriter, rq *request) error {
 func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
 	findObject := func() (*objects.Version, error) { return find(h, rq) }
 	return readWithRefresh(rq, findObject, func(v *objects.Version) error {
+		// A client that hangs up cancels the change only until detach is called.
 		ctx, cancel := context.WithCancel(p.ending)
 		defer cancel()
 		detach := context.AfterFunc(rq.Context(), cancel)

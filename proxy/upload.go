@@ -45,6 +45,7 @@ func uploadChecksum(h http.Header) (algorithm, kind string, err error) {
 		return "", "", nil
 	}
 
+	// The default type is Composite, if the algorithm allows it.
 	if kind == "" {
 		kind = s3.FullObject
 		if chosen.CanComposite() {

@@ -22,7 +22,7 @@ const (
 	Composite  = "COMPOSITE"   // of the checksums of the N parts, followed by "-N"
 )
 
-// Algorithms lists all algorithms.
+// Algorithms lists all algorithms. The library gives each of them one bit.
 var Algorithms = func() (all []Algorithm) {
 	for a := Algorithm(1); a.IsSet(); a <<= 1 {
 		all = append(all, a)

@@ -71,6 +71,7 @@ func ParsePolicy(document string) (*Policy, error) {
 // add reads one condition: {"field": "value"}, ["eq", "$field", "value"], ["starts-with", "$field", "value"] or
 // ["content-length-range", MIN, MAX].
 func (p *Policy) add(condition any) error {
+	// The form {"field": "value"} is short for "eq".
 	if short, ok := condition.(map[string]any); ok && len(short) == 1 {
 		for field, value := range short {
 			condition = []any{equals, "$" + field, value}
@@ -112,6 +113,7 @@ func (p *Policy) Check(fields map[string]string, now time.Time) error {
 		return deniedByPolicy("Policy expired.")
 	}
 
+	// The signature and the policy need no condition, because the policy cannot contain them.
 	allowed := map[string]bool{"x-amz-signature": true, "policy": true}
 	for _, c := range p.conditions {
 		if !c.holds(fields[c.field]) {

@@ -29,7 +29,8 @@ type chunkSigner struct {
 	previous string // signature of the previous chunk, in hex; at first, that of the request
 }
 
-// verify verifies the signature of a chunk or of the trailer.
+// verify checks got, the signature of a chunk or of the trailer. kind is "PAYLOAD" or "TRAILER", and body contains the
+// hashes of the content. Signature Version 4 defines the signed text.
 func (s *chunkSigner) verify(kind, body, got string) error {
 	text := "AWS4-HMAC-SHA256-" + kind + "\n" + s.date + "\n" + s.scope + "\n" + s.previous + "\n" + body
 	want := hex.EncodeToString(hmacSHA256(s.key, text))
@@ -170,6 +171,7 @@ func (c *ChunkReader) end() error {
 		return errIncompleteBody
 	}
 
+	// Collect the lines of the trailer. signed is the text that its signature covers.
 	var signed, signature string
 	for line := range strings.Lines(string(rest)) {
 		if strings.TrimSpace(line) == "" {

@@ -88,7 +88,8 @@ type Signed struct {
 	Headers http.Header // x-amz-* headers that the query of a presigned URL contains
 }
 
-// Verify finds out who signed r. The error is an *[s3.Error].
+// Verify checks the signature of r, in the header Authorization or in the query of a presigned URL. It returns who
+// signed, and how to read the body. The error is an *[s3.Error].
 func (v *Verifier) Verify(r *http.Request) (Signed, error) {
 	q := r.URL.Query()
 	payload := r.Header.Get("X-Amz-Content-Sha256")

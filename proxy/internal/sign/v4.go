@@ -162,6 +162,7 @@ func (v *Verifier) verifyV4(r *http.Request, s *signature, payload string) (Sign
 		return Signed{}, s3.ErrSignatureMismatch
 	}
 
+	// The signature of the request begins the chain of the signatures of its chunks.
 	if body.Kind == SignedChunks || body.Kind == SignedChunksTrailer {
 		body.signer = &chunkSigner{key: key, date: s.date(), scope: s.scope, previous: hex.EncodeToString(s.value)}
 	}
