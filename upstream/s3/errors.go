@@ -138,8 +138,10 @@ func answerKind(a minio.ErrorResponse) error {
 	case http.StatusInsufficientStorage:
 		return upstream.ErrFull
 	case http.StatusRequestTimeout, http.StatusTooManyRequests, 499, 520:
+		// 499 and 520 are not standard. Proxies such as nginx and Cloudflare use them for failed requests.
 		return upstream.ErrUnavailable
 	case http.StatusNotImplemented:
+		// Unlike the other statuses of 5xx, this one does not change with a retry.
 		return nil
 	}
 

@@ -60,6 +60,7 @@ func (s *Backend) get(ctx context.Context, name string, off, n int64) (io.ReadCl
 	}
 
 	read := func(p []byte) (int, error) {
+		// An answer that ends early counts as a broken connection, so that the download resumes.
 		// [upstream.RetryPolicy.Get] ignores this error at the end of the range.
 		n, err := r.Read(p)
 		if err == io.EOF {

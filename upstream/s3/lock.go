@@ -37,6 +37,7 @@ func (s *Backend) locks(name string) bool {
 	return s.lock.Mode != "" && strings.HasPrefix(name, s.lock.Prefix)
 }
 
+// Extend implements [upstream.Locker]. It sends no request until half of the first lock has passed.
 func (s *Backend) Extend(ctx context.Context, name string, written time.Time) (_ bool, err error) {
 	defer upstream.Describe(&err, "locking %q", name)
 

@@ -85,6 +85,8 @@ func (s *Backend) CompleteMultipart(
 	return info, err
 }
 
+// complete asks the service to join the parts, and describes the new object. It repeats the request after a lost
+// answer, and then recognizes the object of the earlier attempt by its ETag.
 func (s *Backend) complete(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (upstream.Info, error) {
@@ -104,9 +106,9 @@ func (s *Backend) complete(
 	}
 	var done minio.UploadInfo
 	err = s.retry.Do(ctx, again, func() error {
-		return s.write(ctx, name, o, 0, true, func(use features) (err error) {
+		return s.write(ctx, name, o, 0, true, func(enabled features) (err error) {
 			var options minio.PutObjectOptions
-			setConditions(&options, o, use)
+			setConditions(&options, o, enabled)
 			done, err = s.core.CompleteMultipartUpload(ctx, s.bucket, key, id, list, options)
 			return err
 		})
@@ -210,6 +212,7 @@ func (s *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload
 			}
 		}
 
+		// A service that returns the same markers again would cause an endless loop.
 		advances := page.NextKeyMarker != keyMarker || page.NextUploadIDMarker != idMarker
 		if !page.IsTruncated || !advances {
 			return uploads, nil
@@ -219,7 +222,8 @@ func (s *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload
 	}
 }
 
-// upload stores an object in parts. After an error, it aborts the upload.
+// upload stores an object in parts: it starts an upload, calls send, completes the upload, and checks the size of the
+// object. After an error, it aborts the upload, even if ctx is done.
 func (s *Backend) upload(
 	ctx context.Context, name string, o upstream.PutOptions, send sendParts,
 ) (upstream.Info, error) {
@@ -262,7 +266,8 @@ func readPart(body io.Reader) ([]byte, error) {
 	return data, nil
 }
 
-// putUnknown stores a body of unknown size.
+// putUnknown stores a body of unknown size. If the body is shorter than one part, it needs only one PUT request.
+// Otherwise, it becomes a multipart upload.
 func (s *Backend) putUnknown(
 	ctx context.Context, name string, body io.Reader, o upstream.PutOptions,
 ) (upstream.Info, error) {
@@ -286,7 +291,8 @@ func (s *Backend) putUnknown(
 	})
 }
 
-// sendStream sends data, and then the rest of body, as the parts of the upload id.
+// sendStream sends data, and then the rest of body, as the parts of the upload id. It sends up to three parts at once,
+// while it reads the next one.
 func (s *Backend) sendStream(
 	ctx context.Context, name, id string, data []byte, body io.Reader,
 ) (_ []upstream.Part, size int64, _ error) {

@@ -32,9 +32,12 @@ func (s *Backend) Put(
 	return info, err
 }
 
+// put stores an object with one PUT request, and repeats the request if the body can be rewound. It passes a body of
+// unknown size to putUnknown.
 func (s *Backend) put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
+	// Refuse an invalid name or invalid metadata before the body is read.
 	_, err := s.key(name)
 	if err := errors.Join(err, upstream.CheckMeta(o.Meta)); err != nil {
 		return upstream.Info{}, err
@@ -51,16 +54,20 @@ func (s *Backend) put(
 	if err != nil {
 		return upstream.Info{}, err
 	}
-	var want features
+
+	// Ask for a CRC32C if the body can be read twice. S3 also demands a checksum for an object with a lock.
+	var desired features
 	lockNeedsChecksum := size > 0 && s.locks(name)
 	if src.summable() || lockNeedsChecksum {
-		want = checksums
+		desired = checksums
 	}
 
+	// There are two kinds of repetition. retry.Put repeats the write while the service is unavailable. Within each
+	// attempt, write leaves out features that the service refuses, and passes the remaining ones to sendObject.
 	return s.retry.Put(ctx, s, name, src.body, func() (upstream.Info, error) {
 		var etag string
-		err := s.write(ctx, name, o, want, src.rewind != nil, func(use features) (err error) {
-			etag, err = s.sendObject(ctx, name, src, o, use)
+		err := s.write(ctx, name, o, desired, src.rewind != nil, func(enabled features) (err error) {
+			etag, err = s.sendObject(ctx, name, src, o, enabled)
 			return err
 		})
 		if err != nil {
@@ -70,17 +77,19 @@ func (s *Backend) put(
 	})
 }
 
-// sendObject sends one PUT request with the features use. It chooses the checksum as described at [Backend].
+// sendObject sends one PUT request with the enabled features. It chooses the checksum as described at [Backend].
 func (s *Backend) sendObject(
-	ctx context.Context, name string, src *source, o upstream.PutOptions, use features,
+	ctx context.Context, name string, src *source, o upstream.PutOptions, enabled features,
 ) (etag string, err error) {
 	options := s.writeOptions(name, o)
-	setConditions(&options, o, use)
+	setConditions(&options, o, enabled)
 
+	// A summable body is read twice, so its checksum can be a header. Any other body is a stream, whose checksum can
+	// only follow in a trailer. DisableContentSha256 saves the SHA-256 of the body.
 	var crc, md5Sum string
 	unsigned := !src.summable() && s.sendsUnsignedChunks()
 	switch {
-	case src.summable() && use&checksums != 0:
+	case src.summable() && enabled&checksums != 0:
 		// The library sends this key of the metadata as a header.
 		crc, err = src.checksum(minio.ChecksumCRC32C.Hasher())
 		options.UserMetadata["x-amz-checksum-crc32c"] = crc
@@ -91,7 +100,7 @@ func (s *Backend) sendObject(
 	case unsigned:
 		options.Checksum = minio.ChecksumCRC32C
 		options.DisableContentSha256 = true
-	case use&checksums != 0:
+	case enabled&checksums != 0:
 		// The library sends this checksum in a trailer.
 		options.Checksum = minio.ChecksumCRC32C
 	}
@@ -108,6 +117,8 @@ func (s *Backend) sendObject(
 	if unsigned {
 		err = s.checkUnsignedChunks(ctx, done, err)
 	}
+
+	// A service that returns the checksum understands it. So later streams may use unsigned chunks.
 	if crc != "" && done.ChecksumCRC32C == crc {
 		s.verifies.Store(true)
 	}
@@ -143,9 +154,9 @@ func metaHeaders(meta map[string]string) map[string]string {
 	return headers
 }
 
-// setConditions adds the conditions of o to a request, if they are among the features use.
-func setConditions(opts *minio.PutObjectOptions, o upstream.PutOptions, use features) {
-	if use&conditions == 0 {
+// setConditions adds the conditions of o to a request, if they are among the enabled features.
+func setConditions(opts *minio.PutObjectOptions, o upstream.PutOptions, enabled features) {
+	if enabled&conditions == 0 {
 		return
 	}
 	if o.IfAbsent {
@@ -163,6 +174,7 @@ type source struct {
 	rewind func() error // nil if the body can be read only once
 }
 
+// newSource returns body as a source of size bytes.
 func newSource(body io.Reader, size int64) (*source, error) {
 	// The library does not read an empty body, so it would not notice one that is longer.
 	if size == 0 {
@@ -180,6 +192,7 @@ const maxSummed = 64 << 20
 
 // summable reports whether the body may be read twice.
 func (s *source) summable() bool {
+	// Readers of memory, such as bytes.Reader, have the method Len.
 	_, memory := s.body.(interface{ Len() int })
 	return s.rewind != nil && (memory || s.size <= maxSummed)
 }
@@ -205,6 +218,8 @@ func (s *source) send(fn func(io.Reader) error) error {
 
 	sent := &sentBody{exact: upstream.ExactBody(s.body, s.size)}
 	err := fn(sent)
+
+	// A body that can be rewound may be sent again, so wait until package http has stopped reading it.
 	readErr := sent.stop(s.rewind != nil)
 	if err != nil && readErr != nil {
 		return &bodyError{readErr}
@@ -296,6 +311,8 @@ func (s *Backend) copyWhole(
 	headers["x-amz-metadata-directive"] = "REPLACE"
 	headers[copyIfMatch] = src.ETag
 	headers["Content-Type"] = "application/octet-stream"
+
+	// Add the storage class and the lock of a new object.
 	for key, values := range s.writeOptions(dst, upstream.PutOptions{}).Header() {
 		headers[key] = values[0]
 	}

@@ -28,31 +28,32 @@ const (
 
 // negotiate calls send with the wanted features, except those that the service has refused before. If the service
 // refuses the request, negotiate tries it with fewer features, and remembers which ones it had to leave out. Services
-// do not agree on an error code, so only a request that succeeds shows what was refused. again says whether send may be
-// called twice.
-func (s *Backend) negotiate(want features, again bool, send func(use features) error) (err error) {
-	want &^= features(s.refused.Load())
+// do not agree on an error code, so only a request that succeeds shows what was refused. canResend says whether send
+// may be called twice.
+func (s *Backend) negotiate(desired features, canResend bool, send func(use features) error) (err error) {
+	desired &^= features(s.refused.Load())
 	for _, without := range []features{0, checksums, conditions, checksums | conditions} {
-		// Only wanted features can be left out.
-		if without&^want != 0 {
+		// Only desired features can be left out.
+		if without&^desired != 0 {
 			continue
 		}
 
-		err = send(want &^ without)
+		err = send(desired &^ without)
 		if err == nil {
 			s.refused.Or(uint32(without))
 			return nil
 		}
 
+		// A refused feature shows as "not implemented", or as a status 400 without a known reason.
 		answer := answerOf(err)
 		notImplemented := answer.StatusCode == http.StatusNotImplemented || answer.Code == minio.NotImplemented
 		unexplained := answer.StatusCode == http.StatusBadRequest && answerKind(answer) == nil
 		switch {
-		case again && (notImplemented || unexplained):
+		case canResend && (notImplemented || unexplained):
 			continue
-		case notImplemented && want != 0:
+		case notImplemented && desired != 0:
 			// This body cannot be sent again, but the caller's next attempt has one feature less.
-			s.refused.Or(uint32(cmp.Or(want&checksums, conditions)))
+			s.refused.Or(uint32(cmp.Or(desired&checksums, conditions)))
 			return fmt.Errorf("%w: %w", upstream.ErrUnavailable, err)
 		default:
 			return err
@@ -63,17 +64,19 @@ func (s *Backend) negotiate(want features, again bool, send func(use features) e
 
 // write sends a request that creates the object at name, if the conditions of o hold. It looks at the object first,
 // because some services refuse conditions and others ignore them. Only a service that supports them makes this atomic.
+// The last three parameters are those of [Backend.negotiate].
 func (s *Backend) write(
-	ctx context.Context, name string, o upstream.PutOptions, want features, again bool, send func(use features) error,
+	ctx context.Context, name string, o upstream.PutOptions, desired features, canResend bool,
+	send func(use features) error,
 ) error {
 	if err := o.CheckConditions(func() (upstream.Info, error) { return s.stat(ctx, name) }); err != nil {
 		return err
 	}
 
 	if o.IfAbsent || o.IfMatch != "" {
-		want |= conditions
+		desired |= conditions
 	}
-	return classify(ctx, s.negotiate(want, again, send))
+	return classify(ctx, s.negotiate(desired, canResend, send))
 }
 
 // regionInHost finds the region in a name such as s3.us-west-004.backblazeb2.com.
@@ -97,6 +100,9 @@ func (l locator) RoundTrip(req *http.Request) (*http.Response, error) {
 
 	var answer minio.ErrorResponse
 	_ = xml.Unmarshal(body, &answer) // a refusal need not have a body
+
+	// Pass on an error with a known meaning, such as a wrong access key. Replace any other refusal with a success. Its
+	// region comes from the refusal or from the host name, and may be empty.
 	if answerKind(answer) == nil {
 		region := cmp.Or(answer.Region, resp.Header.Get("X-Amz-Bucket-Region"))
 		if match := regionInHost.FindStringSubmatch(req.URL.Host); match != nil {

@@ -187,6 +187,7 @@ func s3Info(name string, found minio.ObjectInfo) upstream.Info {
 
 func unquote(etag string) string { return strings.Trim(etag, `"`) }
 
+// List implements [upstream.Backend]. After a failed request, it continues after the last name that fn has received.
 func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	// last is the key after which the next attempt continues.
 	last := ""
@@ -194,6 +195,7 @@ func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 		last = s.prefix + after
 	}
 
+	// An error of fn must not cause a retry. So the attempt returns errCallback, and fnErr keeps the error.
 	var fnErr error
 	err := s.do(ctx, func() error {
 		options := minio.ListObjectsOptions{

@@ -28,6 +28,7 @@ func (s *Backend) sendsUnsignedChunks() bool {
 // error is [upstream.ErrUnavailable], and all later streams are signed. A service that refuses a long body may also
 // close the connection before its response arrives.
 func (s *Backend) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo, err error) error {
+	// These two failures say nothing about the service.
 	_, bodyFailed := errors.AsType[*bodyError](err)
 	cancelled := err != nil && ctx.Err() != nil
 	if bodyFailed || cancelled {

@@ -67,6 +67,8 @@ func newTransport(c Config) (*transport, error) {
 	}, nil
 }
 
+// RoundTrip sends a request, and cancels it if it makes no progress. Until the response begins, one timer watches the
+// request. Then an [answer] watches the body of the response, and limits its size unless it is an object.
 func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	timeout := t.timeoutFor(req)
 	ctx, cancel := context.WithCancelCause(req.Context())
