@@ -50,13 +50,14 @@ func (b *Backend) commit(ctx context.Context, s *session, temp, name string, o u
 // moveIn renames temp to dst, a path of the layout, and creates the folder of dst if necessary. If a file exists at
 // dst, moveIn replaces it or returns ErrExists.
 func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, replace bool) error {
-	// The folder may be missing. Servers do not agree on the error for this.
+	// The folder may be missing. Servers do not agree on the error for this, so any refusal leads to a second try. The
+	// marker gets none, because makeDir needs the marker.
 	err := b.rename(ctx, s, temp, b.path(dst), replace)
 	if !isAnswer(err) || dst == layout.Marker {
 		return err
 	}
 
-	again := func() error {
+	createAndRename := func() error {
 		if err := b.makeDir(ctx, s, path.Dir(dst)); err != nil {
 			return err
 		}
@@ -64,10 +65,13 @@ func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, repl
 	}
 	switch {
 	case !strings.HasPrefix(dst, repositories):
-		return b.folders.hold(ctx, again)
+		// The S3 endpoint creates and removes its folders one at a time.
+		return b.folders.hold(ctx, createAndRename)
 	case len(b.config.Folders) == 0:
-		return again()
+		return createAndRename()
 	}
+
+	// The folders of repositories were created in advance. A write must not create one; see [Config].Folders.
 	return err
 }
 

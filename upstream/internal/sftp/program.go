@@ -29,8 +29,12 @@ var plainWord = regexp.MustCompile(`^[\w:][\w:.@+-]*$`)
 
 // sshOptions take precedence over ~/.ssh/config.
 var sshOptions = []string{
-	"-oBatchMode=yes", "-oConnectTimeout=30", "-oServerAliveInterval=15", // never wait for a person or a dead server
-	"-oForwardAgent=no", "-oForwardX11=no", "-oClearAllForwardings=yes", // the server is not trusted
+	// Never wait for a person or a dead server.
+	"-oBatchMode=yes", "-oConnectTimeout=30", "-oServerAliveInterval=15",
+
+	// The server is not trusted.
+	"-oForwardAgent=no", "-oForwardX11=no", "-oClearAllForwardings=yes",
+
 	"-oRequestTTY=no", "-oRemoteCommand=none", "-oPermitLocalCommand=no", "-oControlMaster=no", "-oLogLevel=ERROR",
 }
 
@@ -103,10 +107,10 @@ const stopTime = 2 * time.Second
 type program struct {
 	io.Reader // its output
 
-	cmd     *exec.Cmd
-	input   io.WriteCloser
-	said    tail                    // its messages
-	refused func(said string) error // see start
+	cmd         *exec.Cmd
+	input       io.WriteCloser
+	stderr      tail                    // the end of its standard error
+	findRefusal func(said string) error // finds a lasting failure in that text, or returns nil
 
 	ctx    context.Context // done when the program is closed
 	cancel context.CancelFunc
@@ -116,6 +120,7 @@ type program struct {
 	closeOnce func() error
 }
 
+// Write sends b to the input of the program, within the bandwidth limit.
 func (p *program) Write(b []byte) (int, error) {
 	// The wrapper hides ReadFrom, so that the copy uses the buffer.
 	input := struct{ io.Writer }{p.input}
@@ -126,38 +131,45 @@ func (p *program) Write(b []byte) (int, error) {
 // Close stops the program. If the program has failed, Close returns the reason.
 func (p *program) Close() error { return p.closeOnce() }
 
-// stop ends the input of the program, and kills it if it does not exit in time.
+// stop ends the program, and returns the reason if it has failed. The SFTP library sees only a closed pipe, so the
+// reason comes from the program's standard error. A refused login is a lasting error. Any other failure is
+// [upstream.ErrUnavailable], so that the request is repeated.
 func (p *program) stop() error {
+	// Wake reads and writes that wait for the bandwidth limit.
 	p.cancel()
+
+	// The program exits when its input ends. If it does not do so in time, kill it.
 	kill := time.AfterFunc(stopTime, func() { _ = p.cmd.Process.Kill() })
 	defer kill.Stop()
 
 	_ = p.input.Close()
 	exitErr := p.cmd.Wait()
-	if exitErr == nil || len(p.said) == 0 {
+
+	// An exit status without a message explains nothing, so the caller keeps its own error.
+	if exitErr == nil || len(p.stderr) == 0 {
 		return nil
 	}
 
-	if err := p.refused(string(p.said)); err != nil {
+	if err := p.findRefusal(string(p.stderr)); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: %s", upstream.ErrUnavailable, p.said.end())
+	return fmt.Errorf("%w: %s", upstream.ErrUnavailable, p.stderr.lastWords())
 }
 
-// start starts cmd. install is the hint if the program is missing. refused finds a lasting failure in its messages;
-// any other failure is [upstream.ErrUnavailable].
+// start starts cmd, and returns a connection to its input and output. installHint is the hint if the program is
+// missing. findRefusal finds a lasting failure in its standard error; see [program.stop].
 func start(
-	cmd *exec.Cmd, limits *limit.Limits, install string, refused func(said string) error,
+	cmd *exec.Cmd, limits *limit.Limits, installHint string, findRefusal func(said string) error,
 ) (io.ReadWriteCloser, error) {
-	p := &program{cmd: cmd, refused: refused, limits: limits, buffer: make([]byte, 64<<10)}
-	cmd.Stderr = &p.said
+	p := &program{cmd: cmd, findRefusal: findRefusal, limits: limits, buffer: make([]byte, 64<<10)}
+	cmd.Stderr = &p.stderr
 	cmd.WaitDelay = stopTime
 
 	input, inputErr := cmd.StdinPipe()
 	output, outputErr := cmd.StdoutPipe()
 	err := errors.Join(inputErr, outputErr, cmd.Start())
 	if errors.Is(err, exec.ErrNotFound) {
-		return nil, errhint.With(fmt.Errorf("%s is not installed", cmd.Args[0]), install)
+		return nil, errhint.With(fmt.Errorf("%s is not installed", cmd.Args[0]), installHint)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("starting %s: %w", cmd.Args[0], err)
@@ -179,8 +191,8 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// end returns the last words as one line. It drops control characters, because a server can choose the text.
-func (t tail) end() string {
+// lastWords returns the last words as one line. It drops control characters, because a server can choose the text.
+func (t tail) lastWords() string {
 	words := strings.FieldsFunc(string(t[max(0, len(t)-500):]), func(r rune) bool { return !unicode.IsPrint(r) })
 	return strings.Join(words, " ")
 }

@@ -75,6 +75,8 @@ func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*se
 	// Closing the connection unblocks the handshake.
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	client, err := sftp.NewClientPipe(conn, conn, sftp.UseConcurrentWrites(!ordered))
+
+	// stop returns false if the context has ended, and the connection is being closed.
 	if !stop() {
 		err = errors.Join(ctx.Err(), err)
 	}
@@ -86,6 +88,7 @@ func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*se
 		return nil, fmt.Errorf("the server does not speak SFTP: %w: %w", upstream.ErrUnavailable, err)
 	}
 
+	// The session ends with its connection, whichever side closes it.
 	s := &session{Client: client, done: make(chan struct{})}
 	s.piece.Store(minPiece)
 	s.close = sync.OnceValue(func() error { return errors.Join(conn.Close(), client.Close()) })
@@ -143,7 +146,7 @@ func ask[T any](ctx context.Context, s *session, fn func() (T, error)) (value T,
 	}
 }
 
-// isAnswer reports whether the server sent err.
+// isAnswer reports whether err comes from an answer of the server, so that the connection still works.
 func isAnswer(err error) bool {
 	var status *sftp.StatusError
 	return errors.As(err, &status) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) ||
@@ -240,6 +243,8 @@ func (s *session) adaptPiece(size int64, took time.Duration) {
 	if size < minPiece {
 		return
 	}
+
+	// The added nanosecond prevents a division by zero.
 	sentInPieceTime := size * int64(pieceTime) / int64(took+1)
 	s.piece.Store(min(max(sentInPieceTime, minPiece), maxPiece))
 }
@@ -289,6 +294,7 @@ type reader struct {
 	content []byte // of a small file; otherwise nil
 }
 
+// open opens a file for reading. It reads a small file into memory.
 func (s *session) open(ctx context.Context, path string) (*reader, error) {
 	return ask(ctx, s, func() (*reader, error) {
 		f, err := s.Open(path)
@@ -321,6 +327,7 @@ func (r *reader) ReadAt(p []byte, off int64) (int, error) {
 		return bytes.NewReader(r.content).ReadAt(p, off)
 	}
 
+	// The read may continue after ask has returned, so it must not write to p.
 	data, err := ask(r.ctx, r.session, func() ([]byte, error) {
 		data := make([]byte, len(p))
 		n, err := r.remote.ReadAt(data, off)

@@ -205,6 +205,7 @@ func (b *Backend) describeError(verb, name string, err error) error {
 	return fmt.Errorf("%s %q at %s: %w", verb, name, b.config.Address, err)
 }
 
+// Put implements [upstream.Backend]. After a failed connection, it writes the object again if body can seek.
 func (b *Backend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
@@ -220,6 +221,8 @@ func (b *Backend) Put(
 		if err != nil {
 			return upstream.Info{}, err
 		}
+
+		// This check avoids a useless upload. commit checks again.
 		if err := b.checkConditions(ctx, s, name, o); err != nil {
 			return upstream.Info{}, err
 		}
@@ -240,7 +243,8 @@ func (b *Backend) checkConditions(ctx context.Context, s *session, name string, 
 	return o.CheckConditions(func() (upstream.Info, error) { return b.describe(ctx, s, name) })
 }
 
-// putReserved is like put. If the disk is full, it removes the reserve and tries again.
+// putReserved is like put. If the disk is full, it removes the reserve, a file that keeps space free, and tries again.
+// After a success, it creates the reserve if it is missing.
 func (b *Backend) putReserved(
 	ctx context.Context, s *session, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
@@ -261,7 +265,7 @@ func (b *Backend) putReserved(
 	return info, nil
 }
 
-// put writes an object once.
+// put makes one attempt to write an object: its content, followed by the tail of package layout.
 func (b *Backend) put(
 	ctx context.Context, s *session, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
@@ -318,6 +322,8 @@ func (b *Backend) write(
 // createTemp creates the temporary file temp, which will become dst.
 func (b *Backend) createTemp(ctx context.Context, s *session, temp, dst string) (*file, error) {
 	f, err := s.create(ctx, temp)
+
+	// The marker gets no second try, because makeDir needs the marker.
 	if !errors.Is(err, fs.ErrNotExist) || dst == layout.Marker {
 		return f, err
 	}
@@ -329,7 +335,8 @@ func (b *Backend) createTemp(ctx context.Context, s *session, temp, dst string) 
 	return s.create(ctx, temp)
 }
 
-// rename moves a complete file to its final name.
+// rename moves a complete file to its final name. If a file exists there, rename replaces it or returns ErrExists.
+// Without the extension posix-rename, the replacement is not atomic.
 func (b *Backend) rename(ctx context.Context, s *session, temp, dst string, replace bool) error {
 	if _, posix := s.HasExtension("posix-rename@openssh.com"); replace && posix {
 		return call(ctx, s, func() error { return s.PosixRename(temp, dst) })
@@ -494,6 +501,8 @@ func (b *Backend) readDir(ctx context.Context, s *session, dir string) ([]fs.Dir
 // expired, so this file may stay until the next prune.
 const maxCopies = 100
 
+// Delete implements [upstream.Backend]. A cloud drive may have several files of one name, so Delete removes the name
+// until the server says that it does not exist. This answer counts only if the disk is mounted.
 func (b *Backend) Delete(ctx context.Context, name string) error {
 	return b.do(ctx, "deleting", name, func(s *session) error {
 		if err := upstream.CheckName(name); err != nil {
@@ -514,7 +523,8 @@ func (b *Backend) Delete(ctx context.Context, name string) error {
 	})
 }
 
-// explain adds the reason to an error for which SFTP has only the code "failure".
+// explain adds [upstream.ErrFull] to err if the disk is full. For this case, SFTP has only the general code "failure".
+// So explain looks at the text of the error, and at the free space.
 func (b *Backend) explain(ctx context.Context, s *session, err error) error {
 	var status *sftp.StatusError
 	if !errors.As(err, &status) || status.FxCode() != sftp.ErrSSHFxFailure {
