@@ -10,7 +10,8 @@ import (
 	"coffer/upstream/layout"
 )
 
-// A file system without a journal, such as FAT, needs two things that ext4 does not need.
+// A file system without a journal, such as FAT, is called fragile here. To survive a cut, which is a power failure or
+// an unplugged disk, it needs two things that ext4 does not need.
 //
 // First, a barrier. It stores the size of a renamed file only with a flush of the whole file system. That is slow, so
 // an object with [upstream.PutOptions.Deferred] waits for the flush of the next other change.

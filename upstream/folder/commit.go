@@ -45,6 +45,7 @@ func (f *Backend) writeTemp(meta map[string]string, fill filler) (temp string, i
 		return "", upstream.Info{}, err
 	}
 
+	// Without a journal, the clusters must be stored before the file refers to them; see barrier.go.
 	if err := f.syncTmp(); err != nil {
 		return "", upstream.Info{}, err
 	}
@@ -70,13 +71,14 @@ func (f *Backend) discardTemp(temp string) { _ = f.discard(layout.Tmp + "/" + te
 // commit moves the temporary file temp to the path of the object, if the conditions of o hold. The object is durable
 // when commit returns nil, unless it is deferred.
 func (f *Backend) commit(ctx context.Context, temp, name string, o upstream.PutOptions) error {
+	// Earlier deferred objects must be durable before this object appears.
 	if !o.Deferred {
 		if err := f.barrier(); err != nil {
 			return err
 		}
 	}
 
-	// The new object may replace an old one.
+	// The new object may replace an old one, whose clusters must stay allocated until its name is durably gone.
 	release := f.hold(layout.Path(name))
 	defer release()
 
@@ -102,7 +104,8 @@ func (f *Backend) commit(ctx context.Context, temp, name string, o upstream.PutO
 	return fmt.Errorf("folder %q is removed again and again: %w", dir, upstream.ErrUnavailable)
 }
 
-// syncRenamed makes a file durable that was moved to the folder d.
+// syncRenamed makes a file durable that was moved to the folder d. With deferred, it leaves the flush of a file system
+// without a journal to the next barrier.
 func (f *Backend) syncRenamed(d *os.File, deferred bool) error {
 	f.flushed.Store(false)
 	if err := f.syncTmp(); err != nil {
@@ -117,7 +120,8 @@ func (f *Backend) syncRenamed(d *os.File, deferred bool) error {
 	return durable.SyncNames(d)
 }
 
-// rename replaces the object atomically.
+// rename checks the conditions of o, and atomically moves temp to the file base in the folder d. For both steps, it
+// holds the lock of name, the name of the object.
 func (f *Backend) rename(ctx context.Context, temp string, d *os.File, base, name string, o upstream.PutOptions) error {
 	unlock, err := f.lock(name)
 	if err != nil {
@@ -146,6 +150,7 @@ func (f *Backend) checkConditions(ctx context.Context, name string, o upstream.P
 
 // remove deletes p, the file of an object, and the folders that are then empty.
 func (f *Backend) remove(p, name string) error {
+	// Deferred objects must be durable before anything is deleted.
 	if err := f.barrier(); err != nil {
 		return err
 	}
@@ -244,6 +249,7 @@ func (s *dirs) create(dir string) (*os.File, error) {
 			return nil, err
 		}
 
+		// A folder that this process has not synced may not be durable yet, even if it exists.
 		created := err == nil
 		if created || !s.known[child+"/"] {
 			if err := s.sync(parent); err != nil {

@@ -92,6 +92,7 @@ const (
 	reading              // changes nothing
 )
 
+// open opens the backend in dir. Unless m is creating, a missing folder or marker means that the disk is not mounted.
 func open(dir string, m mode) (*Backend, error) {
 	root, err := os.OpenRoot(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -129,6 +130,8 @@ func (f *Backend) prepare(m mode) error {
 	canRead := func(err error) bool {
 		return isAnyOf(err, readOnly) || (m != creating && errors.Is(err, fs.ErrPermission))
 	}
+
+	// A copy that cannot be changed stays without the hidden folders and the marker.
 	isCopy := isNew && m != creating
 	for _, sub := range []string{layout.Tmp, partsFolder} {
 		err := f.root.MkdirAll(sub, 0o700)
@@ -151,6 +154,7 @@ func (f *Backend) prepare(m mode) error {
 	}
 	f.fragile = durable.NeedsFlush(f.tmp)
 
+	// If the lock file cannot be opened for writing, the folder can only be read, and needs no sweep.
 	_, err = f.locks.open(f.root)
 	if canRead(err) {
 		return nil
@@ -174,6 +178,7 @@ func (f *Backend) checkMarker(m mode) (isNew bool, err error) {
 
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && (m == creating || f.checkMounted() == nil):
+		// Without a marker, checkMounted succeeds only for a copy that lacks the hidden files.
 		return true, nil
 	case err != nil:
 		return false, err
@@ -215,14 +220,15 @@ func (f *Backend) Put(
 		return upstream.Info{}, fmt.Errorf("putting %q: %w", name, err)
 	}
 
+	// The first large object creates the reserve; see reserve.go.
 	if info.Size > leastReserve {
 		f.keepReserve()
 	}
 	return info, nil
 }
 
-// putPlain writes body again if the temporary file has disappeared. After a change of the clock, or on a machine with a
-// wrong clock, sweep may have removed it.
+// putPlain stores body without using the reserve. It writes body again if the temporary file has disappeared. After a
+// change of the clock, or on a machine with a wrong clock, sweep may have removed it.
 func (f *Backend) putPlain(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
@@ -236,7 +242,8 @@ func (f *Backend) putPlain(
 	return info, err
 }
 
-// put stores an object. fill writes its content.
+// put lets fill write an object to a temporary file, and then moves this file into place. Once a day, it first removes
+// abandoned files.
 func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, fill filler) (upstream.Info, error) {
 	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return upstream.Info{}, err
@@ -285,6 +292,7 @@ func (f *Backend) Head(ctx context.Context, name string) (upstream.Info, error) 
 }
 
 func (f *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	// fnErr keeps an error of fn, which List must return unchanged.
 	var fnErr error
 	err := layout.List(ctx, prefix, after, 1, f.readDir, func(i upstream.Info) error {
 		fnErr = fn(i)
@@ -403,6 +411,7 @@ func describe(file *os.File) (upstream.Info, error) {
 // checkMounted returns [upstream.ErrUnavailable] if the folder has disappeared, for example because its disk was
 // unplugged. Objects whose files are missing may then still exist on the disk.
 func (f *Backend) checkMounted() error {
+	// A copy without hidden files has no marker, but still has the profile.
 	_, err := f.root.Stat(layout.Marker)
 	if errors.Is(err, fs.ErrNotExist) {
 		_, err = f.root.Stat(layout.Profile)

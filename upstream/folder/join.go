@@ -21,6 +21,7 @@ func (f *Backend) ReadParts(
 		return fmt.Errorf("reading the upload of %q: %w", name, err)
 	}
 
+	// Check each part, and note where it ends in the object.
 	joined := &joinedParts{backend: f, id: id, parts: parts}
 	var size int64
 	for _, part := range parts {
@@ -55,6 +56,7 @@ func (j *joinedParts) ReadAt(p []byte, off int64) (total int, err error) {
 
 // readPart reads from the part that contains the offset off, at most up to the end of this part.
 func (j *joinedParts) readPart(p []byte, off int64) (int, error) {
+	// Find the first part that ends after off.
 	i, _ := slices.BinarySearch(j.ends, off+1)
 	if i == len(j.parts) {
 		return 0, io.EOF

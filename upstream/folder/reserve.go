@@ -63,6 +63,7 @@ func (f *Backend) drawReserve(size int64) bool {
 // keepReserve creates or enlarges the reserve if the disk has room. It ignores errors, because the folder
 // also works without a reserve until the disk is full.
 func (f *Backend) keepReserve() {
+	// Try only once, unless the reserve is used or does not fit yet.
 	if f.reserved.Swap(true) {
 		return
 	}

@@ -18,6 +18,9 @@ const (
 func renameat(fromDir int, from string, toDir int, to string, absent bool) error {
 	if absent {
 		err := unix.Renameat2(fromDir, from, toDir, to, unix.RENAME_NOREPLACE)
+
+		// These two errors mean that the flag is not supported. Then only the lock and the check of the caller protect
+		// the name.
 		if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOSYS) {
 			return err
 		}
