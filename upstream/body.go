@@ -100,6 +100,7 @@ type exactReader struct {
 	err  error // returned by all further reads
 }
 
+// Read withholds the last bytes until it has seen that the body ends after them.
 func (e *exactReader) Read(p []byte) (n int, err error) {
 	if e.err != nil {
 		return 0, e.err

@@ -59,6 +59,8 @@ func (p *RetryPolicy) Put(
 		info, err = try()
 		return err
 	})
+
+	// Only after a repetition can the existing object be from this call. Its content shows whether it is.
 	if !repeated || !errors.Is(err, ErrExists) {
 		return info, err
 	}

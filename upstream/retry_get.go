@@ -59,6 +59,8 @@ func (d *download) request(off, n int64) (info Info, err error) {
 	return info, err
 }
 
+// Read resumes a broken download. If that fails, it returns the bytes that have arrived, and the next call returns the
+// error.
 func (d *download) Read(p []byte) (int, error) {
 	for d.left > 0 && d.err == nil {
 		n, err := d.ReadCloser.Read(p[:min(int64(len(p)), d.left)])
@@ -84,6 +86,7 @@ func (d *download) resume(cause error) error {
 		return fmt.Errorf("the object has become shorter: %w", io.ErrUnexpectedEOF)
 	}
 
+	// Only breaks without progress between them count towards the limit of retries.
 	if d.off-d.from >= progress {
 		d.breaks = 0
 	}

@@ -72,6 +72,7 @@ func ReadTail(file io.ReaderAt, length int64) (upstream.Info, error) {
 		return damaged, fmt.Errorf("file has the wrong length: %w", upstream.ErrDamaged)
 	}
 
+	// The checksum covers the metadata, which precedes the tail.
 	metaAndTail := tail
 	if metaSize > 0 {
 		metaAndTail = make([]byte, metaSize+TailSize)

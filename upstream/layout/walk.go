@@ -88,6 +88,7 @@ func (w *walker) walk(f *folder) error {
 			continue
 		}
 
+		// Begin to read this subfolder and the following ones, as far as there are slots. Then started[0] is e.
 		for next = max(next, i); next < len(entries) && len(started) < cap(w.slots); next++ {
 			ahead := entries[next]
 			if ahead.file.IsDir() {

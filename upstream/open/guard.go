@@ -112,6 +112,7 @@ func Guarded[T any](ctx context.Context, g *Guard, fn func() (T, error)) (T, err
 		return value, err
 	}
 
+	// The share is silent, but fn still runs. New calls must wait until it has returned.
 	release := g.abandon()
 	go func() {
 		defer release()
@@ -172,6 +173,7 @@ func (g *Guard) admit() <-chan struct{} {
 		return g.drained
 	}
 
+	// Time in which nobody has asked the share does not count as silence.
 	if g.running == 0 {
 		g.heard = time.Now()
 	}
@@ -179,7 +181,7 @@ func (g *Guard) admit() <-chan struct{} {
 	return nil
 }
 
-// end records that a call has returned err.
+// end records that a call has returned err. Each result except ErrUnavailable counts as an answer of the share.
 func (g *Guard) end(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -47,7 +47,8 @@ func (v *verified) ensure(ctx context.Context) error {
 	return nil
 }
 
-// confirmAbsence returns err, unless it says that another target lacks an object.
+// confirmAbsence returns err. But if err says that an object is missing, it first verifies the backend, and returns a
+// failure of this check instead. The object may be missing only because another target is at this address.
 func (v *verified) confirmAbsence(ctx context.Context, err error) error {
 	if !errors.Is(err, upstream.ErrNotExist) {
 		return err

@@ -60,6 +60,7 @@ func (b *lateBackend) Delete(ctx context.Context, name string) error {
 		return b.Backend.Delete(ctx, name)
 	}
 
+	// Head fails if the object is hidden. A damaged object is visible, so it can be deleted.
 	if _, err := b.Head(ctx, name); err != nil && !errors.Is(err, upstream.ErrDamaged) {
 		return err
 	}

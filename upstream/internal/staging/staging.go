@@ -82,6 +82,7 @@ func (s *Backend) PutPart(
 		return "", err
 	}
 
+	// Parts that are being written at the same time need room, too.
 	arriving := s.arriving.Add(size)
 	defer s.arriving.Add(-size)
 	free, err := s.uploads.Free(ctx)
