@@ -150,6 +150,8 @@ func (k *Keys) openEnvelope(tag [32]byte, envelope string) (wireEnvelope, error)
 	if len(envelope) > MaxEnvelope {
 		return w, fmt.Errorf("envelope of %d characters: %w", len(envelope), ErrCorrupt)
 	}
+
+	// The decoder skips line breaks. Encoding the result again ensures that an envelope has only one valid text.
 	b, err := base64url.DecodeString(envelope)
 	if err != nil || len(b) < envelopeHead+tagSize || base64url.EncodeToString(b) != envelope {
 		return w, fmt.Errorf("envelope is malformed: %w", ErrCorrupt)
@@ -175,6 +177,8 @@ func (k *Keys) openEnvelope(tag [32]byte, envelope string) (wireEnvelope, error)
 // decodeEnvelope accepts only the encoding that SealEnvelope makes, apart from unknown keys.
 func decodeEnvelope(plain []byte) (wireEnvelope, error) {
 	var w wireEnvelope
+
+	// The numbers are the CBOR keys of wireEnvelope.
 	known, rest, err := decodeKnown(plain, &w, 1, 2, 3, 4, 5, 6, 8)
 	if err != nil {
 		return w, fmt.Errorf("decoding envelope (%v): %w", err, ErrCorrupt)

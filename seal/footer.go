@@ -62,8 +62,8 @@ func (o *ObjectKey) Footer(parts []Part, r Record) ([]byte, error) {
 	return o.sealFooter(r, nil)
 }
 
-// sealFooter binds the footer to partSalt, the salt of the only part. If there are several parts,
-// the record contains their salts.
+// sealFooter returns a footer: a random salt, the padded and sealed record, and the tail. It binds the footer to
+// partSalt, the salt of the only part. For a multipart object, partSalt is nil, because the record contains the salts.
 func (o *ObjectKey) sealFooter(r Record, partSalt []byte) ([]byte, error) {
 	plain, err := r.encode()
 	if err != nil {
@@ -133,6 +133,8 @@ func (o *ObjectKey) openFooter(footer []byte, partSalt [32]byte) (Record, error)
 
 	salt := [footerSalt]byte(footer)
 	sealed := footer[footerSalt : size-tailSize]
+
+	// As in sealFooter, the associated data is the tail, after the salt of the part unless the object is multipart.
 	associated := footer[size-tailSize:]
 	if !o.header.isMultipart() {
 		associated = slices.Concat(partSalt[:], associated)

@@ -89,6 +89,7 @@ func parseObjectHeader(b []byte) (header, error) {
 		return h, fmt.Errorf("not a sealed object: %w", ErrCorrupt)
 	}
 
+	// The bytes 8 to 11 are the version, the suite, the log2 of the chunk size, and the flags.
 	h.suite = Suite(b[9])
 	h.flags = b[11]
 	hasUnknownFlags := h.flags&^byte(flagsKnown) != 0

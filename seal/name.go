@@ -145,6 +145,7 @@ func (k *Keys) openSegment(kind byte, bucket, parent, sealed string) (string, er
 		return "", fmt.Errorf("sealed name does not open: %w", ErrCorrupt)
 	}
 
+	// The counter block is also the MAC, so this comparison authenticates the segment.
 	if subtle.ConstantTimeCompare(iv, k.segmentIV(kind, bucket, parent, segment)) != 1 {
 		return "", fmt.Errorf("sealed name does not open: %w", ErrCorrupt)
 	}

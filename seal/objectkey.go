@@ -49,6 +49,7 @@ type ObjectKey struct {
 // NewObjectKey returns the key of a new object. The error is [ErrVersion] if the suite is unknown.
 func NewObjectKey(k *Keys, o Options) (*ObjectKey, error) { return newObjectKey(k, o, freshRandom{}) }
 
+// newObjectKey draws the data key, the id and the salt of a new object, and makes its header.
 func newObjectKey(k *Keys, o Options, random io.Reader) (*ObjectKey, error) {
 	h := header{suite: o.Suite, flags: o.flags(), keyID: k.KeyID()}
 	if h.suite == 0 {
@@ -77,6 +78,8 @@ func newObjectKey(k *Keys, o Options, random io.Reader) (*ObjectKey, error) {
 
 	raw := h.appendObject(nil)
 	wrapper := h.suite.aead(wrapKey(k, &h, raw, o.Name))
+
+	// This seals the data key into h.wrapped, and authenticates the fields of the header before it.
 	sealOnce(wrapper, h.wrapped[:0], dataKey[:], raw[:offsetWrapped])
 	h.commit = commitment(&h, dataKey)
 

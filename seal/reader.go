@@ -16,6 +16,7 @@ func ReadStart(ctx context.Context, src Source, sealedSize, n int64, k *Keys, na
 		return nil, err
 	}
 
+	// Only a whole chunk can be verified, so round n up.
 	wholeChunks := min(plainSize, chunks(n)*ChunkSize)
 	body, err := src(ctx, 0, SealedSize(wholeChunks))
 	if err != nil {
@@ -73,6 +74,8 @@ func (b *Object) newReader(ctx context.Context, off, n, footerSize int64) (*Obje
 	if n < 0 || n > size-off {
 		n = size - off
 	}
+
+	// An empty range needs no request. But an empty object has one empty chunk, which the reader must verify.
 	if n == 0 && size > 0 {
 		return &ObjectReader{err: io.EOF}, nil
 	}
@@ -235,6 +238,7 @@ func (r *ObjectReader) advance() error {
 		}
 	}
 
+	// Cut off the bytes before and after the range.
 	plain = plain[r.skip:]
 	r.skip = 0
 	r.plain = plain[:min(r.left, int64(len(plain)))]
@@ -242,6 +246,7 @@ func (r *ObjectReader) advance() error {
 
 	switch {
 	case endsRange:
+		// The next call returns io.EOF.
 		r.part = r.endPart + 1
 	case endsPart:
 		r.part++

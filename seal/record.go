@@ -103,14 +103,17 @@ func (r Record) encode() ([]byte, error) {
 	return b, nil
 }
 
-// decodeKnown decodes the map at the beginning of data into wire, and skips the keys that wire lacks, because a later
-// version may add some. It returns the encoding of the map without these keys, and the bytes after the map.
+// decodeKnown decodes the CBOR map at the beginning of data into wire. keys are the keys of the fields of wire. Other
+// keys are skipped, because a later version may add some. It returns the encoding of the map without the other keys,
+// and the bytes after the map.
 func decodeKnown(data []byte, wire any, keys ...uint64) (known, rest []byte, err error) {
 	rest, err = decMode.UnmarshalFirst(data, wire)
 	if !errors.As(err, new(*cbor.UnknownFieldError)) {
 		return data[:len(data)-len(rest)], rest, err
 	}
 
+	// The map has unknown keys. The caller can only check that the known part is canonical, so check the whole map
+	// here. Then decode it again without these keys.
 	var fields map[uint64]cbor.RawMessage
 	rest, err = decMode.UnmarshalFirst(data, &fields)
 	if err != nil {
@@ -133,6 +136,8 @@ func decodeKnown(data []byte, wire any, keys ...uint64) (known, rest []byte, err
 // accepts only the encoding that encode makes.
 func decodeRecord(padded []byte) (Record, int, error) {
 	var w wireRecord
+
+	// The numbers are the CBOR keys of wireRecord.
 	known, rest, err := decodeKnown(padded, &w, 1, 2, 3, 4, 5, 6, 8, 9, 10, 11)
 	if err != nil {
 		return Record{}, 0, fmt.Errorf("decoding record (%v): %w", err, ErrCorrupt)

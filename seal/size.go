@@ -29,6 +29,8 @@ func PlainSize(sealed int64) (int64, error) {
 	body := sealed - headerSize
 	chunkCount := (body + chunkSealed - 1) / chunkSealed
 	plain := body - chunkCount*tagSize
+
+	// A part has at least one tag. The counts differ if the last chunk is too short for its tag and a byte of data.
 	if body < tagSize || sealed > 2*maxSize || chunks(plain) != chunkCount {
 		return 0, fmt.Errorf("%d bytes is not a possible size of a sealed object: %w", sealed, ErrCorrupt)
 	}

@@ -183,6 +183,8 @@ func (p *PartWriter) Close() error {
 	if err := p.flush(p.buf[:p.buffered], true); err != nil {
 		return err
 	}
+
+	// This frees the buffer, and makes later calls fail.
 	p.fail(errClosed)
 	return nil
 }
