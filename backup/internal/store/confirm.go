@@ -101,12 +101,15 @@ func (s *Store) Confirm(ctx context.Context) error {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	// Objects that were written meanwhile stay for the next call.
 	s.written = slices.Clone(s.written[len(todo):])
 	if !slices.Contains(lost, true) {
 		return nil
 	}
 
 	for i, w := range todo {
+		// Any other object is an index object. Without it, updateStates finds its packs undescribed, and so lost.
 		isPack := w.object == PackName(w.name)
 		switch {
 		case lost[i] && isPack:

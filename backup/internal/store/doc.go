@@ -150,8 +150,8 @@ func (s *Store) CachedDoc(ctx context.Context, dir string, n pack.Name) ([]byte,
 		s.PutCached(kind, n, sealed)
 	}
 
-	// A power cut may have interrupted this machine's write. No backup may rely on such an index object before it is
-	// repaired.
+	// A power cut may have interrupted this machine's write, so use its own copy of a damaged document. An index object
+	// is the exception: no backup may rely on it before it is repaired.
 	if errors.Is(err, report.ErrCorrupt) && dir != IndexDir {
 		if own := s.IntactCopy(dir, n); own != nil {
 			return s.OpenDoc(name, own)
@@ -184,6 +184,7 @@ func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
 		return nil, fmt.Errorf("reading %s: %d bytes: %w", name, info.Size, report.ErrCorrupt)
 	}
 
+	// The backend may lie about the size, so reserve at most 1 MiB, and limit the read.
 	var b bytes.Buffer
 	b.Grow(int(min(max(info.Size, 0), 1<<20)) + bytes.MinRead)
 	if _, err := io.Copy(&b, io.LimitReader(body, docMax+1)); err != nil {

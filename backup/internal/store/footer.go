@@ -12,7 +12,8 @@ import (
 	"coffer/upstream"
 )
 
-// Footer reads the manifest in the footer of a pack.
+// Footer reads the manifest in the footer of pack n, whose name and sealed size are in i. It first reads the tail,
+// which has the length of the footer.
 func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack.Manifest, error) {
 	size, err := seal.PlainSize(i.Size)
 	if err != nil || size < pack.TailSize {

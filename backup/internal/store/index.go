@@ -82,7 +82,7 @@ const refreshes = 5
 func (s *Store) Refresh(ctx context.Context) error {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()
-	s.whole = true
+	s.loadsAll = true
 	if err := s.refresh(ctx); err != nil {
 		return err
 	}
@@ -90,7 +90,8 @@ func (s *Store) Refresh(ctx context.Context) error {
 	return nil
 }
 
-// refresh implements Refresh and Skim. The caller holds s.refreshing.
+// refresh implements Refresh and Skim. It lists the index objects, reads those that are new, and forgets those that are
+// gone. The caller holds s.refreshing.
 func (s *Store) refresh(ctx context.Context) error {
 	// This must precede the listing, which may lack index objects that are written meanwhile.
 	known := s.renew()
@@ -110,6 +111,8 @@ func (s *Store) refresh(ctx context.Context) error {
 
 	return s.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
 		names := slices.Collect(maps.Keys(listed))
+
+		// Read the new objects, and the skimmed ones if the table now needs all their manifests.
 		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] && !s.mustExpand(n) })
 		if err := s.EachIndex(ctx, fresh, s.ReadIndex, admit); err != nil {
 			return err
@@ -144,7 +147,7 @@ func (s *Store) dropUnlisted(known map[pack.Name]bool, listed map[pack.Name]upst
 func (s *Store) mustExpand(object pack.Name) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return s.whole && len(s.skimmed[object]) > 0
+	return s.loadsAll && len(s.skimmed[object]) > 0
 }
 
 // noteBroken records that an index object does not open. The next refresh reads it again. The caller holds s.mu.
@@ -196,7 +199,8 @@ func (s *Store) dropDeleted(ctx context.Context, listed map[pack.Name]upstream.I
 }
 
 // renew returns the index objects that the table contains. It first empties the table if it is damaged, or if at least
-// half of its packs (and at least 1000) are in no index object any more.
+// half of its packs (and at least 1000) are in no index object any more. A table never forgets a pack, so only a new
+// table frees their memory.
 func (s *Store) renew() map[pack.Name]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -208,8 +212,8 @@ func (s *Store) renew() map[pack.Name]bool {
 		clear(s.covered)
 		clear(s.skimmed)
 
-		// A running reader relies on the packs that it has located.
-		s.whole = true
+		// A running reader relies on the packs that it has located, so the new table must not skim any of them.
+		s.loadsAll = true
 		for _, manifest := range s.pending {
 			s.add(manifest)
 		}
@@ -275,7 +279,8 @@ func (s *Store) cover(object pack.Name, x *pack.Index) {
 	delete(s.skimmed, object)
 }
 
-// add adds a pack that is described or pending to the table. The caller holds s.mu.
+// add adds a pack to the table, and returns its number. An index object describes the pack, or it is in s.pending.
+// setState replaces the first state, Lost, by the real one. The caller holds s.mu.
 func (s *Store) add(manifest *pack.Manifest) int {
 	n := s.table.Add(manifest, table.Lost)
 	s.setState(n, true)
@@ -306,7 +311,8 @@ func (s *Store) updateStates() (undescribed int) {
 	return undescribed
 }
 
-// setState decides whether the chunks of a pack count as stored. The caller holds s.mu.
+// setState decides whether the chunks of pack n count as stored. described says whether the pack is in an index object
+// or in s.pending. setState also counts each pack that stops being valid, for [Store.Losses]. The caller holds s.mu.
 func (s *Store) setState(n int, described bool) {
 	state := table.Valid
 	name := s.table.Name(n)
@@ -353,8 +359,9 @@ func (s *Store) notePackStored(manifest *pack.Manifest) {
 	s.add(manifest)
 }
 
-// publish writes an index object for the packs in s.pending, if the number of packs is at least packs, or the number of
-// their chunks at least chunks. After an error, the packs stay in s.pending for the next call.
+// publish writes an index object for the packs in s.pending, but only if they reach one of two limits: the number of
+// packs or the number of chunks. It returns the bytes sent. After an error, the packs stay in s.pending for the next
+// call.
 func (s *Store) publish(ctx context.Context, packs, chunks int) (sent int64, err error) {
 	s.publishing.Lock()
 	defer s.publishing.Unlock()

@@ -32,6 +32,8 @@ type openPack struct {
 func (s *Store) newPack(out *bytes.Buffer) *openPack {
 	out.Reset()
 	out.Grow(sealRoom + pack.Padded(s.format.PackSize+1<<10))
+
+	// Skip sealRoom bytes. Their content does not matter.
 	out.Write(out.AvailableBuffer()[:sealRoom])
 	return &openPack{manifest: &pack.Manifest{}, out: out, footer: 64}
 }
@@ -47,7 +49,8 @@ func (p *openPack) fits(limit int, seg *pack.Segment, body int) bool {
 	return chunks <= packChunks && size <= limit
 }
 
-// footerSize returns approximately how much a segment adds to the footer.
+// footerSize returns approximately how much a segment adds to the footer: 8 bytes for its flags and numbers, and 36 for
+// the id and length of each chunk.
 func footerSize(seg *pack.Segment) int { return 8 + 36*len(seg.Chunks) }
 
 func (p *openPack) add(seg pack.Segment, body []byte) {

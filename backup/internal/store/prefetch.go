@@ -32,6 +32,8 @@ func (s *Store) PrefetchStored(ctx context.Context, nodes []chunk.ID) {
 		return
 	}
 	locations := s.smallSegments(ctx, nodes)
+
+	// A single request has nothing to run in parallel with.
 	if len(locations) < 2 {
 		return
 	}
@@ -43,6 +45,7 @@ func (s *Store) PrefetchStored(ctx context.Context, nodes []chunk.ID) {
 			break
 		}
 		g.Go(func() error {
+			// A damaged or missing pack does not stop the other requests. Any other error does.
 			if _, err := s.segment(ctx, at, false); !report.IsLost(err) {
 				return err
 			}
@@ -53,6 +56,7 @@ func (s *Store) PrefetchStored(ctx context.Context, nodes []chunk.ID) {
 }
 
 // smallSegments returns one location in each small segment that contains some of the nodes, and is not in memory.
+// Together, these segments fill at most half of the cache.
 func (s *Store) smallSegments(ctx context.Context, nodes []chunk.ID) (locations []Location) {
 	seen := make(map[segmentKey]bool)
 	room := cacheBytes / 2
@@ -99,8 +103,9 @@ func Leaves(branch []tree.Branch) (nodes []chunk.ID) {
 	return nodes
 }
 
-// PrefetchSpans prepares the read of span i of a file that is read in order. After many small changes, the pieces of a
-// database are in many packs.
+// PrefetchSpans prepares the read of span i of a file that is read in order. At each multiple of [Fetchers], it fetches
+// the small chunks among that many spans at once. This helps with a database, whose chunks are in many packs after many
+// small changes.
 func (s *Store) PrefetchSpans(ctx context.Context, spans []Span, i int) {
 	if i%Fetchers != 0 {
 		return

@@ -222,6 +222,7 @@ func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, er
 		return nil, err
 	}
 
+	// Decompress and cache all fetched segments. The first one is the result.
 	var wanted []byte
 	for i := l.Segment; i < end; i++ {
 		segment := p.Segments[i]
@@ -237,7 +238,8 @@ func (s *Store) segment(ctx context.Context, l Location, ahead bool) ([]byte, er
 	return wanted, nil
 }
 
-// readAheadEnd returns the number of the first segment that a request for the segment first should leave out.
+// readAheadEnd returns where a read from the segment first should end: the number of the first segment to leave out.
+// The read ends before a segment of the other kind, before a cached one, and before it gets too large.
 func (s *Store) readAheadEnd(p table.Info, first int) int {
 	start := p.Segments[first]
 	plain := 0
@@ -333,6 +335,8 @@ func (s *Store) chunkElsewhere(ctx context.Context, id chunk.ID, damaged pack.Na
 		if err := s.noteLoss(ctx, damaged); err != nil {
 			return nil, err
 		}
+
+		// Other packs with this chunk may be in skimmed index objects; see skim.go.
 		if err := s.expand(ctx, id); err != nil {
 			return nil, err
 		}
@@ -360,8 +364,8 @@ func (s *Store) isTableBroken() bool {
 	return s.table.Broken()
 }
 
-// noteLoss calls MarkLost. For each pack, it reads the index again once, because a prune may have moved the chunks.
-// Other readers of the pack wait until then.
+// noteLoss marks a pack as lost after a read from it has failed. The first call for a pack also reads the index again,
+// because a prune may have moved its chunks to other packs. Other readers of the pack wait until then.
 func (s *Store) noteLoss(ctx context.Context, n pack.Name) error {
 	s.searching.Lock()
 	defer s.searching.Unlock()
@@ -425,7 +429,8 @@ func (s *Store) Has(id chunk.ID, except map[pack.Name]bool) bool {
 	return s.table.Has(id, except)
 }
 
-// Verify reads a chunk from the packs that count for Has, until one has it undamaged. It marks the others as lost.
+// Verify reads a chunk from the valid packs that are not in except, until one has it undamaged. It marks each pack in
+// which the chunk is damaged or missing as lost. It is no error if no pack remains: call [Store.Has] afterwards.
 func (s *Store) Verify(ctx context.Context, id chunk.ID, except map[pack.Name]bool) error {
 	counts := func(at Location) bool { return s.table.State(at.Pack) == table.Valid && !except[at.Name] }
 	for {

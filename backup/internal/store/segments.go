@@ -20,6 +20,8 @@ import (
 // for the header of the pack. So if the part before off is small, OpenRange reads the pack from the beginning, in one
 // request. If the part before off is damaged, OpenRange reads only the range.
 func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, end int64) (io.ReadCloser, error) {
+	// Skipping up to 1 MiB, or a quarter of the read, is accepted to save a request. The header of an open pack is
+	// cached, so there is no request to save.
 	farFromStart := off > max(end/4, aheadBytes/4)
 	if farFromStart || (off > 0 && s.opened(n)) {
 		return s.openAlone(ctx, n, size, off, end)
@@ -88,6 +90,7 @@ const packAttempts = 3
 func (r *SegmentReader) ReadPack(
 	ctx context.Context, s *Store, p table.Info, wants []Want, fn func(int, []byte, error) error,
 ) error {
+	// deliver passes the result for wants[done] to fn, and reports whether to continue. stop is the reason not to.
 	var stop error
 	done := 0
 	deliver := func(data []byte, err error) bool {
@@ -136,6 +139,7 @@ func (r *SegmentReader) ReadPack(
 func (r *SegmentReader) stream(
 	ctx context.Context, s *Store, p table.Info, wants []Want, deliver func([]byte, error) bool,
 ) error {
+	// at is the offset in the pack up to which body has been read.
 	at := int64(p.Segments[wants[0].Segment].Off)
 	last := p.Segments[wants[len(wants)-1].Segment]
 	body, err := s.OpenRange(ctx, p.Name, p.Size, at, int64(last.Off)+int64(last.Stored))

@@ -57,13 +57,16 @@ func (s *Store) Skim(ctx context.Context) error {
 	return s.refresh(ctx)
 }
 
-// admit adds a new index object to the table, or skims it. The caller holds s.refreshing and s.mu.
+// admit adds a new index object to the table. If the table is half full and skimming is allowed, it keeps only
+// summaries of the object. The caller holds s.refreshing and s.mu.
 func (s *Store) admit(object pack.Name, x *pack.Index) {
 	// The other half of the table's memory is for the manifests that expand adds.
-	if s.whole || s.table.Len() < s.format.InMemory/2 {
+	if s.loadsAll || s.table.Len() < s.format.InMemory/2 {
 		s.cover(object, x)
 		return
 	}
+
+	// The object counts as known, although none of its packs is in the table yet.
 	s.covered[object] = nil
 	s.skimmed[object] = summarize(x, s.format.InMemory/32)
 }
@@ -92,7 +95,8 @@ func (s *Store) expand(ctx context.Context, id chunk.ID) error {
 	}
 }
 
-// expandOnce is one attempt of expand. The caller holds s.refreshing.
+// expandOnce is one attempt of expand. It reads the index objects whose summaries may contain the chunk again, and adds
+// the matching manifests. The caller holds s.refreshing.
 func (s *Store) expandOnce(ctx context.Context, id chunk.ID) error {
 	read := func(ctx context.Context, n pack.Name) ([]byte, error) {
 		payload, err := s.ReadIndex(ctx, n)

@@ -77,7 +77,7 @@ type Store struct {
 	mu      sync.RWMutex
 	table   *table.Table
 	covered map[pack.Name][]int     // index objects in the table, with the numbers of their packs
-	skimmed map[pack.Name][]summary // the manifests of covered index objects that the table lacks
+	skimmed map[pack.Name][]summary // the manifests of covered index objects that the table lacks; see skim.go
 	broken  map[pack.Name]error     // index objects that did not open
 	removed nameSet                 // packs and snapshots that tombstones name
 	lost    map[pack.Name]bool      // see MarkLost
@@ -89,7 +89,7 @@ type Store struct {
 
 	// refreshing allows one Refresh at a time, and protects the fields of this group.
 	refreshing  sync.Mutex
-	whole       bool      // Refresh was called, so nothing is skimmed any more
+	loadsAll    bool      // Refresh was called, so nothing is skimmed any more
 	suspectedAt time.Time // the latest time given to SuspectLoss
 	compared    bool      // ComparePacks has run since then
 

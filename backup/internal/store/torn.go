@@ -104,7 +104,8 @@ func (s *Store) RepairForBackup(ctx context.Context) (written bool, err error) {
 	})
 }
 
-// repairTorn ends at the first error, unless it concerns only one document, and mayBreak accepts this document.
+// repairTorn writes each torn document again, and reports whether it has written any. It stops at the first error,
+// unless the error concerns only one document, and mayBreak allows this document to stay torn.
 func (s *Store) repairTorn(
 	ctx context.Context, mayBreak func(object string, n pack.Name) bool,
 ) (written bool, err error) {
@@ -126,6 +127,7 @@ func (s *Store) repairTorn(
 		}
 	}
 
+	// Remove the copies that failed writes have left in the cache; see noteWriting.
 	for _, n := range s.CachedNames(writing) {
 		if s.CachedFor(writing, n) > longestWrite {
 			// After an error, the next call tries again.
@@ -153,6 +155,7 @@ func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (rep
 		return false, nil
 	}
 
+	// A document that is gone, or has the right size, is not torn. If only this document cannot be examined, write it.
 	info, err := s.backend.Head(ctx, object)
 	switch {
 	case errors.Is(err, upstream.ErrNotExist), err == nil && info.Size == int64(len(sealed)):
@@ -196,6 +199,7 @@ func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 		return 0, nil
 	}
 
+	// see removes each pack that has the expected size from unseen. The packs that remain are lost.
 	unseen := s.expectedPacks()
 	anyEmpty := false
 	see := func(name pack.Name, found upstream.Info) {
@@ -206,8 +210,8 @@ func (s *Store) ComparePacks(ctx context.Context) (lost int, err error) {
 		}
 	}
 
-	// A file that cannot be described is listed as empty. The second round of requests tells a short outage from
-	// lasting damage.
+	// A file that the disk cannot describe is listed as empty, and a damaged folder ends the listing. In both cases,
+	// ask for each unseen pack by name. Ask twice, to tell a short outage from lasting damage.
 	err = s.List(ctx, PackDir, see)
 	if (err == nil && anyEmpty) || (err != nil && concernsObject(ctx, err)) {
 		err = s.headEach(ctx, slices.Collect(maps.Keys(unseen)), see)
@@ -257,7 +261,8 @@ func isMediaError(err error) bool {
 	return errors.Is(err, syscall.EIO)
 }
 
-// headEach calls see for each of the packs that can be opened. It replaces a listing that a damaged folder has ended.
+// headEach asks the backend for each of the packs by name, and calls see for those that it can describe. It replaces a
+// listing that a damaged folder has ended.
 func (s *Store) headEach(ctx context.Context, packs []pack.Name, see func(pack.Name, upstream.Info)) error {
 	for _, name := range packs {
 		info, err := s.backend.Head(ctx, PackName(name))
@@ -268,7 +273,7 @@ func (s *Store) headEach(ctx context.Context, packs []pack.Name, see func(pack.N
 		}
 	}
 
-	// If the whole disk fails, its packs are not lost.
+	// Check that the disk still works. If the whole disk fails, its packs must not count as lost.
 	_, err := s.ListNames(ctx, IndexDir)
 	return err
 }
@@ -290,7 +295,7 @@ func (s *Store) setAbsent(absent map[pack.Name]int64) (indexed int) {
 		return lost
 	})
 
-	// The map has contained all packs, and a map never shrinks.
+	// Copy the map to free memory: it once contained all packs, and a Go map never shrinks.
 	s.absent = maps.Collect(maps.All(absent))
 	s.updateStates()
 	return len(absent)

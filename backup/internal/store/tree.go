@@ -107,6 +107,7 @@ func (s *Store) Child(ctx context.Context, dir chunk.ID, name string) (tree.Entr
 		return tree.Entry{}, err
 	}
 
+	// A large directory is a branch. The name can only be in the last leaf that does not begin after it.
 	if leaves != nil {
 		n := 0
 		for n+1 < len(leaves) && leaves[n+1].First <= name {
@@ -133,7 +134,8 @@ type Span struct {
 	Hole     bool
 }
 
-// Spans lists the parts of a file in their order.
+// Spans lists the chunks and holes of a file in their order. An entry stores no offsets for its chunks, so Spans adds
+// up their lengths from the index. It returns an error if the sum is not the size of the file.
 func (s *Store) Spans(ctx context.Context, e *tree.Entry) ([]Span, error) {
 	ids, err := s.FileIDs(ctx, e)
 	if err != nil {

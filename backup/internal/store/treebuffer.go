@@ -39,6 +39,8 @@ func (w *Writer) Tree(id chunk.ID, node []byte) error {
 	t := &w.trees
 	t.mu.Lock()
 	defer t.mu.Unlock()
+
+	// If the node does not fit, complete the segment. If the segments then fill a pack, send it.
 	if len(t.raw) > 0 && len(t.raw)+len(node) > w.store.format.Segment {
 		t.compress()
 		if t.bytes >= treePackSize {

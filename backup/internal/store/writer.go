@@ -240,7 +240,8 @@ func (w *Writer) storeJob(j *Job, compressor *pack.Compressor) error {
 	return w.append(seg, body)
 }
 
-// claim reports whether the caller must store the chunk.
+// claim reports whether the caller must store the chunk: no valid pack contains it, and no other worker has claimed it.
+// The claim lasts until the pack with the chunk is uploaded.
 func (w *Writer) claim(id chunk.ID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -251,7 +252,8 @@ func (w *Writer) claim(id chunk.ID) bool {
 	return true
 }
 
-// append adds a segment to the open pack. If the pack is full, append gives it to a sender.
+// append adds a segment to the open pack. If the pack is full, append gives it to a sender and opens a new one. It
+// loops, because other workers may fill the new pack first.
 func (w *Writer) append(seg pack.Segment, body []byte) error {
 	seg.Stored = uint32(len(body))
 	for {
@@ -340,7 +342,8 @@ func (w *Writer) flush() error {
 	return w.ship(p)
 }
 
-// send is the loop of a sender. It seals and uploads each full pack.
+// send is the loop of a sender. It seals and uploads each full pack, and frees its buffer. When enough packs are
+// uploaded, it writes an index object for them.
 func (w *Writer) send() error {
 	for p := range w.full {
 		if err := p.seal(w.store.keys); err != nil {
@@ -374,7 +377,8 @@ func (w *Writer) notePackStored(r *pack.Manifest) {
 	}
 }
 
-// publish writes an index object if at least this many packs or chunks are in no index object yet.
+// publish writes an index object if at least this many packs or chunks are in no index object yet. So publish(1, 0)
+// describes all remaining packs.
 func (w *Writer) publish(packs, chunks int) error {
 	n, err := w.store.publish(w.ctx, packs, chunks)
 	w.uploaded.Add(n)
