@@ -18,9 +18,11 @@ const (
 	headerSize = nameSize + 4 + crc32.Size
 )
 
-// blockFile keeps the blocks of packs for all processes, so that each block is written only once. Processes append to
-// the file or delete it, but never change it. They do not trust it: a block counts only if it equals the block that the
-// process has made from the index.
+// blockFile keeps the blocks of packs for all processes, so that each block is written only once. A block is the
+// table's encoding of the manifest of one pack; see pool.go.
+//
+// Processes append to the file or delete it, but never change it. They do not trust it: a block counts only if it
+// equals the block that the process has made from the index.
 type blockFile struct {
 	file  *os.File
 	found map[pack.Name]int64 // offsets of the blocks that were in the file when it was opened
@@ -39,6 +41,7 @@ func openBlockFile(path string) (*blockFile, error) {
 	return scanBlockFile(path)
 }
 
+// scanBlockFile opens or creates the file, and finds its blocks. It returns ErrDamaged if a header is wrong.
 func scanBlockFile(path string) (*blockFile, error) {
 	// Windows can delete an open file only if it was opened in this way.
 	root, err := os.OpenRoot(filepath.Dir(path))
@@ -95,6 +98,8 @@ func (f *blockFile) keep(name pack.Name, block []byte) (int64, error) {
 		f.torn = err
 		return 0, err
 	}
+
+	// Other processes append, too, so only the position after the write tells where the block is.
 	end, err := f.file.Seek(0, io.SeekCurrent)
 	if err != nil {
 		return 0, err
@@ -108,6 +113,7 @@ func (f *blockFile) keep(name pack.Name, block []byte) (int64, error) {
 	return at, nil
 }
 
+// has reports whether the file contains exactly this block at the offset at.
 func (f *blockFile) has(at int64, block []byte) bool {
 	stored := make([]byte, len(block))
 	_, err := f.file.ReadAt(stored, at)

@@ -75,6 +75,7 @@ func encode(r *pack.Manifest) []byte {
 	b := make([]byte, 0, r.Len()*chunkSize+len(segments)*segmentSize)
 
 	r.Each(func(i int, off uint32, c pack.Chunk) {
+		// share is the chunk's part of the compressed segment, in proportion to its length and rounded up.
 		plain := uint64(max(segments[i].Plain, 1))
 		share := (uint64(c.Len)*uint64(segments[i].Stored) + plain - 1) / plain
 		start := len(b)
@@ -122,6 +123,8 @@ func (p *pool) add(r *pack.Manifest) *entry {
 		block:    block,
 	}
 	p.bytes += int64(headerSize + len(block))
+
+	// Only the blocks of the first conf.Spill chunks stay in memory.
 	if p.chunks+r.Len() > p.conf.Spill && p.conf.File != "" {
 		p.spill(e)
 	}
@@ -159,6 +162,7 @@ func (p *pool) makeRoom(chunks int) {
 		return
 	}
 
+	// The new hash table is three fifths full. All known chunks must be inserted again.
 	p.slots = make([]uint32, chunks*5/3)
 	p.tags = make([]byte, len(p.slots))
 	for n, e := range p.packs {
@@ -171,6 +175,7 @@ func (p *pool) makeRoom(chunks int) {
 
 // home returns the slot where the search for an id begins. Ids are keyed hashes, so nobody can choose ids that collide.
 func (p *pool) home(id []byte) int {
+	// The upper half of the product maps the first 8 bytes evenly to a slot, without a division.
 	slot, _ := bits.Mul64(binary.LittleEndian.Uint64(id), uint64(len(p.slots)))
 	return int(slot)
 }
@@ -183,7 +188,8 @@ func (p *pool) next(i int) int {
 	return i + 1
 }
 
-// link gives each of some consecutive chunks the first free slot. n is the number of the first chunk.
+// link inserts the chunks of one pack into the hash table. rows are their rows, and n is the number of the first chunk
+// in the pool. A slot gets the number plus one, because 0 means that it is free.
 func (p *pool) link(n int, rows []byte) {
 	for row := range slices.Chunk(rows, chunkSize) {
 		i := p.home(row)
@@ -205,6 +211,8 @@ func (p *pool) each(id chunk.ID, fn func(e *entry, n int, row []byte)) {
 			continue
 		}
 
+		// The slot contains the chunk's number plus one. So the search finds the first pack that begins after the
+		// chunk.
 		after, _ := slices.BinarySearch(p.firsts, p.slots[i])
 		e := p.packs[after-1]
 		n := int(p.slots[i] - 1 - p.firsts[after-1])

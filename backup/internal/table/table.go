@@ -20,7 +20,7 @@ type Loc struct {
 	Off     uint32 // offset in the decompressed segment
 	Len     uint32
 	Stored  uint32 // its share of the compressed segment, in bytes
-	Slot    int    // number of this entry, less than Len
+	Slot    int    // number of this location in the Table, less than [Table.Len]
 }
 
 // State says whether the chunks of a pack count as stored. Better states are smaller.
