@@ -100,7 +100,7 @@ func (d *decoder) string() string {
 	return d.text[end-n : end]
 }
 
-// memory returns room for the ids of a file.
+// memory returns room for the n ids of a file. It takes the room from d.ids if possible, to save an allocation.
 func (d *decoder) memory(n int) []chunk.ID {
 	if n > cap(d.ids)-len(d.ids) {
 		return make([]chunk.ID, n)
@@ -128,6 +128,7 @@ func (d *decoder) time() Time {
 	return t
 }
 
+// entry reads an entry into e. It is the inverse of [Entry.Append].
 func (d *decoder) entry(e *Entry) {
 	e.Name = d.name()
 	head := d.Bytes(2)

@@ -70,6 +70,8 @@ func lists(ids []chunk.ID, usual int, store func(list []byte) (chunk.ID, error))
 	for i := range ids {
 		b = append(b, ids[i][:]...)
 		n := len(b) / len(ids[i])
+
+		// Ids are random, so one in usual ids is a border. A list has usual/2 to 4*usual ids, except the last one.
 		border := n >= usual/2 && int(binary.LittleEndian.Uint16(ids[i][:]))%usual == 0
 		if border || n >= 4*usual || i == len(ids)-1 {
 			id, err := store(b)

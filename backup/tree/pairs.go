@@ -6,6 +6,7 @@ import "iter"
 func Pairs(olds, news []Entry) iter.Seq2[*Entry, *Entry] {
 	return func(yield func(old, fresh *Entry) bool) {
 		for len(olds)+len(news) > 0 {
+			// Take the smaller of the two first names, or both if they are equal.
 			var old, fresh *Entry
 			if len(news) == 0 || (len(olds) > 0 && olds[0].Name <= news[0].Name) {
 				old, olds = &olds[0], olds[1:]

@@ -84,11 +84,11 @@ const window = 64
 
 // Cutter finds the borders of chunks. It is not safe for concurrent use; see Clone.
 type Cutter struct {
-	params    Params
-	candidate uint64
-	table     *[256]uint64
-	block     cipher.Block
-	in, out   []byte // 16 bytes each; fields, so that a call allocates nothing
+	params        Params
+	candidateMask uint64
+	table         *[256]uint64
+	block         cipher.Block
+	in, out       []byte // 16 bytes each; fields, so that a call allocates nothing
 }
 
 // NewCutter returns a Cutter whose table and key are derived from secret.
@@ -103,7 +103,9 @@ func NewCutter(p Params, secret [32]byte) (*Cutter, error) {
 	for i := range c.table {
 		c.table[i] = binary.LittleEndian.Uint64(raw[i*8:])
 	}
-	c.candidate = (1<<p.Candidate - 1) << (64 - p.Candidate)
+
+	// The mask has the upper p.Candidate bits set.
+	c.candidateMask = (1<<p.Candidate - 1) << (64 - p.Candidate)
 
 	var key [32]byte
 	blake3.DeriveKey(contextCut, secret[:], key[:])
@@ -133,6 +135,7 @@ func (c *Cutter) Cut(data []byte) int {
 		return len(data)
 	}
 
+	// No chunk ends before Min, so the hash needs only the window before this place.
 	var h uint64
 	for _, b := range data[c.params.Min-window : c.params.Min] {
 		h = h<<1 + c.table[b]
@@ -149,12 +152,13 @@ func (c *Cutter) Cut(data []byte) int {
 	return min(i+1, end)
 }
 
-// border returns the first border in data[i:end], or end. bits is the number of bits of the AES output that are 0 at a
-// border.
+// border returns the index of the first byte in data[i:end] after which a chunk ends, or end if there is none. It
+// continues the rolling hash h, and returns its value there. A candidate is a border if the lowest bits of its
+// encrypted hash are 0. The parameter bits says how many.
 func (c *Cutter) border(data []byte, h uint64, i, end, bits int) (int, uint64) {
 	mask := uint64(1)<<bits - 1
 	for {
-		i, h = scan(data, h, i, end, c.candidate, c.table)
+		i, h = scan(data, h, i, end, c.candidateMask, c.table)
 		if i == end {
 			return end, h
 		}
@@ -172,6 +176,8 @@ func (c *Cutter) border(data []byte, h uint64, i, end, bits int) (int, uint64) {
 // at a time to halve the latency.
 func scan(data []byte, h uint64, i, end int, mask uint64, t *[256]uint64) (int, uint64) {
 	for ; i+8 <= end; i += 8 {
+		// h0 to h7 are the hashes after each byte. h1, h3, h5 and h7 each take two steps at once, so they need not wait
+		// for the hash before them.
 		q := data[i : i+8 : i+8]
 		h0 := h<<1 + t[q[0]]
 		h1 := h<<2 + t[q[0]]<<1 + t[q[1]]

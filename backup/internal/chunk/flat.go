@@ -32,6 +32,7 @@ func Flat(data []byte) bool {
 		n += sampleBlock
 	}
 
+	// This is Shannon's entropy in bits per byte, rearranged so that it needs only logarithms of whole numbers.
 	sum := 0.0
 	for _, c := range count {
 		if c > 0 {

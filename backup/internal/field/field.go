@@ -55,6 +55,8 @@ func (r *Reader) Uvarint() uint64 {
 // Varint reads the result of [binary.AppendVarint].
 func (r *Reader) Varint() int64 {
 	v := r.Uvarint()
+
+	// This undoes the zigzag encoding, in which the lowest bit is the sign.
 	return int64(v>>1) ^ -int64(v&1)
 }
 
@@ -89,7 +91,8 @@ func (r *Reader) Length(size int) int {
 	return int(v)
 }
 
-// Bytes returns the next n bytes without copying them. After an error, it returns at most 64 zeros.
+// Bytes returns the next n bytes without copying them. After an error, it returns n zeros, but at most 64. So the
+// caller can convert the result to an id or a name before it checks the error.
 func (r *Reader) Bytes(n int) []byte {
 	if n > len(r.rest) {
 		r.Fail("end")

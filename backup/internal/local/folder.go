@@ -68,6 +68,8 @@ func (f *Folder) reload() {
 	defer f.mu.Unlock()
 
 	files, _ := os.ReadDir(f.Dir)
+
+	// Caches that are still current move from f.open to now. The others remain in f.open, and are closed.
 	now := make(map[string]*Trees)
 	for _, file := range files {
 		name := file.Name()

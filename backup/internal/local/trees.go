@@ -58,7 +58,7 @@ func (p *Trees) grow(path string) bool {
 		return false
 	}
 
-	// The buffer is small, because most of the file is skipped. ahead is the part of it from p.end on.
+	// Only the headers are needed, so the buffer is small. ahead has the buffered bytes from the offset p.end on.
 	var buffer [4 << 10]byte
 	var ahead []byte
 	for p.end+entryHeaderSize <= open.Size() {
@@ -72,6 +72,8 @@ func (p *Trees) grow(path string) bool {
 
 		nodeSize := binary.LittleEndian.Uint32(ahead[32:])
 		length := entryHeaderSize + int64(nodeSize)
+
+		// The last entry is incomplete. Another process may still be writing it.
 		if p.end+length > open.Size() {
 			break
 		}
@@ -164,7 +166,7 @@ func (t *TreeWriter) Node(id chunk.ID, sum func([]byte) chunk.ID) []byte {
 	return added.Node(id)
 }
 
-// KeepOld adds nodes to the cache of [Keep]: those that the last run used and this run does not use. So this machine
+// KeepOld saves the nodes that the last run used and this run does not use, by passing them to [Keep]. So this machine
 // can list the files in its old snapshots while the target is unplugged.
 func (t *TreeWriter) KeepOld(last *Trees) {
 	if t.file == nil {

@@ -43,6 +43,7 @@ func (d *decoder) segment(s *Segment) {
 	s.Compressed = flags&flagCompressed != 0
 	s.Stored = d.Uint32()
 
+	// A chunk has its id, and at least one byte for its length.
 	n := d.Length(len(chunk.ID{}) + 1)
 	if n > MaxChunks {
 		d.Fail("count of chunks")

@@ -73,6 +73,8 @@ func Padded(n int) int {
 	if n < 2 {
 		return n
 	}
+
+	// mask has the low bits that become zero. Of the exp bits below the highest one, only about log2(exp) remain.
 	exp := bits.Len(uint(n)) - 1
 	mask := 1<<(exp-bits.Len(uint(exp))) - 1
 	return (n + mask) &^ mask
@@ -172,7 +174,8 @@ func (r *Manifest) Len() (n int) {
 	return n
 }
 
-// atMost returns an upper limit for the length of the encoded manifest. Numbers have at most five bytes.
+// atMost returns an upper limit for the length of the encoded manifest. A uvarint has at most 5 bytes here. So the
+// name, size and count take 16+4+5 bytes, each segment 1+5+5, and each chunk 32+5. See [Manifest.Append].
 func (r *Manifest) atMost() int { return 25 + 11*len(r.Segments) + 37*r.Len() }
 
 // stored returns the size of all segments in the pack.
@@ -250,6 +253,7 @@ func (x *Index) Split(size int) []*Index {
 
 // Append appends the encoded index: uvarint count, name*; uvarint count, manifest*.
 func (x *Index) Append(b []byte) []byte {
+	// The two counts have at most 5 bytes each, and a name has 16.
 	size := 10 + 16*len(x.Replaces)
 	for _, r := range x.Manifests {
 		size += r.atMost()
