@@ -50,6 +50,8 @@ func (p Part) Covers(other Part) bool {
 	if p.Width == 0 {
 		return true
 	}
+
+	// The subtraction wraps around like the parts, so it is the distance from the start of p to the start of other.
 	return other.Width != 0 && uint64(other.From-p.From)+uint64(other.Width) <= uint64(p.Width)
 }
 
@@ -75,11 +77,11 @@ type checker struct {
 	*survey
 	*checkProgress
 
-	bad    sync.Map           // has a segmentKey for each unreadable segment of the table
-	clean  map[chunk.ID]bool  // directories in which everything is readable
-	walked map[walkedDir]bool // all other directories
-	lists  map[chunk.ID]bool  // true for the lists of ids whose chunks are all readable
-	blamed map[blamedPath]bool
+	badSegments sync.Map           // has a segmentKey for each unreadable segment of the table
+	cleanDirs   map[chunk.ID]bool  // directories in which everything is readable
+	damagedDirs map[walkedDir]bool // all other directories
+	cleanLists  map[chunk.ID]bool  // true for the lists of ids whose chunks are all readable
+	blamed      map[blamedPath]bool
 }
 
 // segmentKey contains the numbers of a pack of the table and of a segment in it.
@@ -122,15 +124,18 @@ func (m *Maintainer) newChecker(x *checkProgress) *checker {
 		// The index does not come from the cache, which would hide damage.
 		survey:        m.newSurvey(m.chunkStore.FetchIndex),
 		checkProgress: x,
-		clean:         make(map[chunk.ID]bool),
-		walked:        make(map[walkedDir]bool),
-		lists:         make(map[chunk.ID]bool),
+		cleanDirs:     make(map[chunk.ID]bool),
+		damagedDirs:   make(map[walkedDir]bool),
+		cleanLists:    make(map[chunk.ID]bool),
 		blamed:        make(map[blamedPath]bool),
 	}
 }
 
-// Check verifies the repository as the options say. It reads the backend, not the cache. Damage is in
-// the report; an error means that Check could not continue.
+// Check verifies the repository as the options say. It reads the backend, not the cache. Damage is in the report; an
+// error means that Check could not continue.
+//
+// A prune that runs at the same time deletes objects, which looks like damage. So Check starts again if it finds a
+// problem after a prune was active.
 func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport, err error) {
 	const attempts = 5
 
@@ -140,7 +145,7 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	defer m.chunkStore.DropSegments()
 	ctx = upstream.LongTask(ctx)
 
-	// checker.run reads the tombstones again, and returns the error.
+	// New tombstones will reveal a prune. An error can be ignored here, because checker.run reads them again.
 	before, _ := m.catalog.ReadTombstones(ctx)
 	for range attempts {
 		c := m.newChecker(progress)
@@ -156,7 +161,7 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 			break
 		}
 
-		// An unplugged disk is not damaged, so its report has no problems.
+		// If not even the tombstones can be read, the disk may be unplugged. That is no damage, so report no problems.
 		after, readErr := m.catalog.ReadTombstones(ctx)
 		if readErr != nil && !errors.Is(readErr, snapshot.ErrBadTombstone) {
 			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", readErr)
@@ -178,7 +183,9 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	return rep, nil
 }
 
-// run checks the repository once. The report is filled even after an error.
+// run checks the repository once. It looks for missing snapshots and damaged documents, compares the index with the
+// packs, and reads the chosen packs. Then it walks the snapshots to name the affected files. The report is filled even
+// after an error.
 func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 	defer func() {
 		rep.Bytes = c.bytes.Load()
@@ -231,6 +238,8 @@ func (c *checker) walk(ctx context.Context, all []*snapshot.Snapshot) {
 		c.prefetch(ctx, snapshot.Roots(batch))
 		for _, s := range batch {
 			c.dir(ctx, s, s.TopDir(), &s.Root)
+
+			// A checkpoint also needs the chunks of the files that it has only partly read.
 			c.file(ctx, s, s.TopDir(), s.HalfRead())
 		}
 	}
@@ -286,6 +295,7 @@ func (c *checker) readPacks(ctx context.Context) error {
 		return nil
 	}
 
+	// The progress continues from earlier attempts.
 	c.packsTotal.Store(c.packsDone.Load())
 	for n := range c.table.Packs() {
 		if c.chosen(n) {
@@ -322,14 +332,15 @@ func (c *checker) readPack(ctx context.Context, n int, manifest *pack.Manifest) 
 	for i, segment := range table.SegmentInfos(manifest) {
 		err := c.verify(ctx, manifest, manifest.Segments[i:i+1], int64(segment.Off), int64(segment.Off+segment.Stored))
 		if err != nil {
-			c.bad.Store(segmentKey{pack: n, segment: i}, true)
+			c.badSegments.Store(segmentKey{pack: n, segment: i}, true)
 		}
 	}
 	return ctx.Err()
 }
 
-// verify reads a pack from off up to end, and verifies the segments that begin at off. If the range includes the
-// footer, it must be the manifest of the index.
+// verify reads a pack from off up to end. segments are the consecutive segments that begin at off, and verify compares
+// each of their chunks with its id. If the range includes the footer, the footer must equal manifest, which comes from
+// the index.
 func (c *checker) verify(ctx context.Context, manifest *pack.Manifest, segments []pack.Segment, off, end int64) error {
 	body, err := c.repo.chunkStore.OpenRange(ctx, manifest.Name, manifest.Size, off, end)
 	if err != nil {
@@ -365,12 +376,14 @@ func (c *checker) verify(ctx context.Context, manifest *pack.Manifest, segments 
 	return nil
 }
 
-// dir reports whether everything in a directory of s can be restored. It names the paths that cannot.
+// dir reports whether everything in a directory of s can be restored. It passes each path that cannot to blame.
 func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e *tree.Entry) (clean bool) {
-	if e.Flags&tree.Missing != 0 || c.clean[e.Subtree] || ctx.Err() != nil {
+	// A directory that was never saved needs no data. A damaged directory is walked once for each path that it has, so
+	// that the report names all of them.
+	if e.Flags&tree.Missing != 0 || c.cleanDirs[e.Subtree] || ctx.Err() != nil {
 		return true
 	}
-	if c.walked[walkedDir{e.Subtree, path}] {
+	if c.damagedDirs[walkedDir{e.Subtree, path}] {
 		return false
 	}
 
@@ -398,31 +411,32 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 	}
 
 	if clean {
-		c.clean[e.Subtree] = true
+		c.cleanDirs[e.Subtree] = true
 	} else {
-		c.walked[walkedDir{e.Subtree, path}] = true
+		c.damagedDirs[walkedDir{e.Subtree, path}] = true
 	}
 	return clean
 }
 
 // prefetch fetches the nodes that the walk has not seen yet.
 func (c *checker) prefetch(ctx context.Context, nodes []chunk.ID) {
-	c.repo.chunkStore.PrefetchStored(ctx, slices.DeleteFunc(nodes, func(id chunk.ID) bool { return c.clean[id] }))
+	c.repo.chunkStore.PrefetchStored(ctx, slices.DeleteFunc(nodes, func(id chunk.ID) bool { return c.cleanDirs[id] }))
 }
 
-// file is like dir, for a file.
+// file is like dir, for a file. A large file has lists of ids, which its versions share. A list whose chunks were all
+// readable is not examined again.
 func (c *checker) file(ctx context.Context, s *snapshot.Snapshot, path string, e *tree.Entry) (clean bool) {
 	if e.Flags&tree.Indirect == 0 {
 		return c.content(ctx, s, path, e)
 	}
 
-	c.prefetch(ctx, slices.DeleteFunc(slices.Clone(e.Content), func(id chunk.ID) bool { return c.lists[id] }))
+	c.prefetch(ctx, slices.DeleteFunc(slices.Clone(e.Content), func(id chunk.ID) bool { return c.cleanLists[id] }))
 	clean = true
 	for i, id := range e.Content {
-		if !c.lists[id] {
-			c.lists[id] = c.content(ctx, s, path, e.List(i))
+		if !c.cleanLists[id] {
+			c.cleanLists[id] = c.content(ctx, s, path, e.List(i))
 		}
-		clean = clean && c.lists[id]
+		clean = clean && c.cleanLists[id]
 	}
 	return clean
 }
@@ -437,7 +451,8 @@ func (c *checker) content(ctx context.Context, s *snapshot.Snapshot, path string
 	return clean
 }
 
-// parsed reports whether err is nil. Otherwise, it names the path, unless fetch has done so.
+// parsed reports whether err, from reading or decoding the chunk id, is nil. Otherwise, it passes the path to blame.
+// ErrSkip means that fetch has already done so.
 func (c *checker) parsed(s *snapshot.Snapshot, path string, id chunk.ID, err error) bool {
 	if err != nil && !errors.Is(err, snapshot.ErrSkip) {
 		c.blame(s, path, id, err)
@@ -445,7 +460,7 @@ func (c *checker) parsed(s *snapshot.Snapshot, path string, id chunk.ID, err err
 	return err == nil
 }
 
-// fetch reads a chunk from the backend. If it cannot, it names the path and returns ErrSkip.
+// fetch reads a chunk from the backend. If it cannot, it passes the path to blame and returns ErrSkip.
 func (c *checker) fetch(ctx context.Context, s *snapshot.Snapshot, path string, id chunk.ID) ([]byte, error) {
 	if !c.readable(ctx, s, path, id) {
 		return nil, snapshot.ErrSkip
@@ -457,12 +472,13 @@ func (c *checker) fetch(ctx context.Context, s *snapshot.Snapshot, path string, 
 	return data, nil
 }
 
-// readable reports whether a chunk is in a segment that is not known to be damaged. Otherwise, it names the path.
+// readable reports whether a chunk is in a segment that is not known to be damaged. Otherwise, it passes the path to
+// blame.
 func (c *checker) readable(ctx context.Context, s *snapshot.Snapshot, path string, id chunk.ID) bool {
 	err := report.ErrNotExist
 	for _, loc := range c.table.All(id) {
 		key := segmentKey{pack: loc.Pack, segment: loc.Segment}
-		_, bad := c.bad.Load(key)
+		_, bad := c.badSegments.Load(key)
 		state := c.table.State(loc.Pack)
 		if bad || state == table.Lost {
 			continue
@@ -471,12 +487,12 @@ func (c *checker) readable(ctx context.Context, s *snapshot.Snapshot, path strin
 			return true
 		}
 
-		// readPacks skips removed packs, so this pack may be damaged.
+		// A tombstone names this pack. readPacks skips such packs, so only a read shows whether the chunk is intact.
 		_, err = c.repo.chunkStore.Chunk(ctx, id, true)
 		if err == nil {
 			return true
 		}
-		c.bad.Store(key, true)
+		c.badSegments.Store(key, true)
 	}
 
 	c.blame(s, path, id, err)

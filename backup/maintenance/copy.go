@@ -17,8 +17,9 @@ import (
 	"coffer/upstream"
 )
 
-// copy copies the needed chunks of packs that are going to be deleted. If a chunk is in no other valid pack afterwards,
-// copy adds all packs that contain it to p.held.
+// copy copies the needed chunks out of the packs in going, which are going to be deleted. If a needed chunk is in no
+// other valid pack afterwards, copy calls hold, so that its packs stay. A full backend is no error: copy notes it in
+// p.full, and holds the chunks that did not fit.
 func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 	if len(going) == 0 {
 		return nil
@@ -46,6 +47,8 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 	if err != nil && !errors.Is(err, upstream.ErrFull) {
 		return err
 	}
+
+	// A copy is safe only if an index object describes it, and the backend confirms that it has both.
 	indexed := err == nil
 	if err := chunkStore.Confirm(ctx); err != nil {
 		return err
@@ -62,7 +65,7 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 	})
 }
 
-// hold keeps this pass from deleting or removing any pack that contains a chunk.
+// hold keeps this pass from deleting any pack that contains a chunk, and from naming it in a tombstone.
 func (p *pruner) hold(id chunk.ID) {
 	p.stuck = true
 	for _, loc := range p.table.All(id) {
@@ -76,8 +79,9 @@ func (p *pruner) needs(id chunk.ID) bool {
 	return ok && p.used.has(l)
 }
 
-// affordable chooses the packs that need the least space. The copies of a pass take at most half of the free space,
-// because the originals stay for a day, and backups need space, too.
+// affordable returns as many of the packs in from as there is room to copy, those with the fewest needed bytes first.
+// It sets p.full if some do not fit. The copies of a pass take at most half of the free space, because the originals
+// stay for a day, and backups need space, too.
 func (p *pruner) affordable(ctx context.Context, from map[int]bool) (map[int]bool, error) {
 	free, err := p.repo.chunkStore.Backend().Free(ctx)
 	room := (free - p.copied) / 2

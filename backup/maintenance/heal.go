@@ -44,8 +44,8 @@ func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, er
 	return nil, err
 }
 
-// heal finds chunks that snapshots need and that no valid pack contains, and stores them again.
-// lost are the chunks that no target has.
+// heal finds chunks that snapshots need and that no valid pack contains, and stores them again. healed is their number.
+// lost has the chunks that no target has, and the directories that cannot be decoded.
 func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int, lost map[chunk.ID]bool, err error) {
 	for _, other := range h.others {
 		if err := other.Store.Refresh(ctx); err != nil {
@@ -94,6 +94,7 @@ func (m *Maintainer) giveUp(
 			return done, err
 		}
 
+		// A checkpoint lists the chunks of its half-read files in Beside. If one of them is lost, drop the whole list.
 		halfRead, err := m.chunkStore.FileIDs(ctx, s.HalfRead())
 		if err != nil || g.anyLost(halfRead) {
 			next.Beside = nil

@@ -7,8 +7,9 @@ import (
 	"coffer/backup/internal/store"
 )
 
-// merge describes the needed packs that no index object describes, and replaces damaged index objects. Unless the pass
-// is stuck, it then merges small tombstones, and small or outdated index objects. A later pass deletes the originals.
+// merge tidies up the index and the tombstones. It first writes an index object for the needed packs that have none,
+// which also replaces the damaged index objects. Unless the pass is stuck (see [pruner]), it then merges small
+// tombstones, and small or outdated index objects. A later pass deletes the originals.
 func (p *pruner) merge(ctx context.Context) error {
 	var needed []*pack.Manifest
 	for _, manifest := range p.unindexed {
@@ -36,6 +37,7 @@ const smallTombstone = 1 << 16
 
 // mergeTombstones writes one tombstone that replaces the small ones, if there are many.
 func (p *pruner) mergeTombstones(ctx context.Context) error {
+	// Tombstones that an earlier pass has merged only wait for their deletion.
 	replaced := make(map[pack.Name]bool)
 	for _, x := range p.tombstones {
 		for _, n := range x.Replaces {

@@ -75,8 +75,8 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, er
 	return result, nil
 }
 
-// runPasses runs one pass. With now, it runs two or more passes, which have no waiting period. A full backend is an
-// error only if the passes have achieved nothing.
+// runPasses runs one pass. With now, there is no waiting period, and it runs at least two: one names packs in a
+// tombstone, and the next deletes them. A full backend is an error only if the passes have achieved nothing.
 func (m *Maintainer) runPasses(ctx context.Context, now bool, result *PruneReport) error {
 	wait := snapshot.Waiting
 	passes := 1
@@ -108,6 +108,9 @@ func (m *Maintainer) runPasses(ctx context.Context, now bool, result *PruneRepor
 }
 
 // pruner is one pass of a prune. Data is safe only if the steps keep their order; see FORMAT.md.
+//
+// A pack or snapshot is "removed" if a tombstone names it, and "deleted" if the backend no longer has it. A pass is
+// "stuck" if a needed chunk is in no valid pack. Then it deletes nothing that may contain this chunk.
 type pruner struct {
 	*survey
 	wait   time.Duration
@@ -259,6 +262,7 @@ func (p *pruner) markUsed(ctx context.Context) error {
 	walked := make(slots, len(p.used))
 	lost := 0
 
+	// A lost directory ends the walk. A lost chunk of a file is only counted, and makes the pass stuck.
 	needs := &snapshot.Needs{Read: chunkStore.NodeData}
 	needs.Dir = func(id chunk.ID) (fresh bool, err error) {
 		loc, exists := p.markChunk(id)
@@ -366,6 +370,7 @@ func (p *pruner) mayDeletePack(name pack.Name) bool {
 }
 
 // merged returns the tombstones and index objects that were merged into newer ones, if the newer ones are old enough.
+// The caller deletes them, so merged also drops them from p.tombstones and p.indexes.
 func (p *pruner) merged() (names []string) {
 	for _, x := range p.tombstones {
 		for _, n := range x.Replaces {
@@ -376,7 +381,7 @@ func (p *pruner) merged() (names []string) {
 		}
 	}
 
-	// An index object that is deleted here may replace others, too.
+	// The loop uses a copy of the map, because an index object that it drops may replace others, too.
 	for _, x := range maps.Clone(p.indexes) {
 		for _, n := range x.replaces {
 			if old := p.indexes[n]; old != nil && p.isOld(x.ModTime) {
@@ -397,6 +402,8 @@ func (p *pruner) replace(ctx context.Context) error {
 	}
 
 	var names []pack.Name
+
+	// The other numbers add up over the passes, but Kept describes only the last one.
 	p.result.Kept = 0
 	for name, listed := range p.packs {
 		number, known := p.table.Number(name)
@@ -439,7 +446,8 @@ func (p *pruner) replacedCheckpoints() (names []pack.Name) {
 	return names
 }
 
-// choose returns the packs of which too little is needed, and the small packs if there are many.
+// choose returns the packs of which too little is needed, and the small packs if there are many. It skips packs that
+// are younger than the waiting period, because a running backup may need them although no snapshot does yet.
 func (p *pruner) choose() map[pack.Name]bool {
 	chosen := make(map[pack.Name]bool)
 	small := make(map[pack.Name]bool)

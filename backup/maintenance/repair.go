@@ -59,14 +59,15 @@ func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairRep
 	return rep, nil
 }
 
-// repairDocuments replaces damaged tombstones and snapshots by the copies in the cache.
+// repairDocuments replaces damaged tombstones and snapshots by the copies in the cache. Without a copy, it reports the
+// document as lost, or drops it if o.GiveUp allows this.
 func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep *RepairReport) error {
 	if err := m.catalog.NoteTombstones(ctx); err != nil {
 		return err
 	}
 
 	return m.badDocuments(ctx, func(dir string, name pack.Name, err error) error {
-		// Damage can also change the version.
+		// An unknown version may be damage, too, so such a document is also replaced by its copy.
 		corrupt := errors.Is(err, report.ErrCorrupt)
 		if !corrupt && !errors.Is(err, report.ErrVersion) {
 			return err
@@ -78,6 +79,7 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 			return m.chunkStore.PutSealed(ctx, object, sealed)
 		}
 
+		// A document with an unknown version may come from a newer coffer. After ErrBroken, the disk may still recover.
 		mayDelete := o.GiveUp && corrupt && !errors.Is(err, store.ErrBroken)
 		if !mayDelete {
 			rep.Lost = append(rep.Lost, ObjectProblem{Object: object, Err: err.Error()})
@@ -92,8 +94,8 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 	})
 }
 
-// repairPacks describes the packs that no readable index object describes. It removes packs that are damaged or
-// missing, so that every machine stores their chunks again.
+// repairPacks adds the packs that no readable index object describes to the index, from their footers. Then it names
+// the damaged and missing packs in a tombstone, so that every machine stores their chunks again.
 func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *RepairReport) (err error) {
 	options := CheckOptions{ReadData: o.ReadData, Part: o.Part}
 	c := m.newChecker(&checkProgress{options: options, started: time.Now()})
@@ -118,6 +120,8 @@ func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *Rep
 	damaged := slices.SortedFunc(maps.Keys(c.damaged), pack.Name.Compare)
 	for _, n := range damaged {
 		rep.Again = append(rep.Again, store.PackName(n))
+
+		// Neither an index object nor a footer says what this pack contained, so nobody can look for copies.
 		if _, known := c.table.Number(n); !known {
 			rep.Lost = append(rep.Lost, *c.problems[store.PackName(n)])
 		}

@@ -140,8 +140,9 @@ func (v *survey) add(manifest *pack.Manifest) int {
 	return v.table.Add(manifest, state)
 }
 
-// examine marks pack n of the table as lost if it is missing or has a wrong length. It first requests a valid pack by
-// name, because the list may be late.
+// examine marks pack n of the table as lost if it is missing or has a wrong length. This is a problem only for a valid
+// pack, because a prune may have deleted a removed one. Before it reports a problem, examine requests the pack by name,
+// because the list may be out of date.
 func (v *survey) examine(ctx context.Context, n int) error {
 	name := v.table.Name(n)
 	size := seal.SealedSize(int64(v.table.Size(n)))
@@ -189,6 +190,8 @@ func (v *survey) readFooters(ctx context.Context) error {
 			continue
 		}
 
+		// A pack may have been deleted since the listing. A damaged footer is a problem only if no tombstone names the
+		// pack.
 		manifest, err := v.repo.chunkStore.Footer(ctx, n, upstream.Info{Name: store.PackName(n), Size: i.Size})
 		switch {
 		case err == nil:
@@ -206,7 +209,8 @@ func (v *survey) readFooters(ctx context.Context) error {
 	return nil
 }
 
-// eachManifest calls fn once with the number and the manifest of each pack in the table.
+// eachManifest calls fn once with the number and the manifest of each pack in the table. The survey does not keep the
+// manifests in memory, so it reads the index objects again. Several of them may describe the same pack.
 func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) error) error {
 	seen := make([]bool, v.table.Packs())
 	visit := func(manifests []*pack.Manifest) error {
@@ -253,7 +257,8 @@ func (v *survey) problem(object string, err error) *ObjectProblem {
 	return v.problems[object]
 }
 
-// packProblem records that a pack cannot be read.
+// packProblem records that a pack cannot be read. If err proves that the pack is missing or damaged, it also marks the
+// pack as lost, and adds it to v.damaged for a repair.
 func (v *survey) packProblem(n pack.Name, err error) {
 	v.problem(store.PackName(n), err)
 	if !report.IsLost(err) {
@@ -266,7 +271,7 @@ func (v *survey) packProblem(n pack.Name, err error) {
 	v.damaged[n] = true
 }
 
-// report adds the problems to a list that does not have them yet, sorted by object.
+// report appends the problems of the survey to list, sorted by object. It skips the objects that list already has.
 func (v *survey) report(list []ObjectProblem) []ObjectProblem {
 	for _, p := range list {
 		delete(v.problems, p.Object)
