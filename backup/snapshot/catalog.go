@@ -93,7 +93,8 @@ func (c *Catalog) Remembered(ctx context.Context) []*Snapshot {
 	return newestVersions(all)
 }
 
-// Listing contains the snapshots of a target, by their state.
+// Listing contains the snapshots of a target, by their state. A snapshot "counts" if no tombstone names it, that is, if
+// it was not forgotten.
 type Listing struct {
 	Counted []*Snapshot  // no tombstone names them
 	Removed []pack.Name  // still there, but a tombstone names them
@@ -121,6 +122,7 @@ func (l *Listing) Err() error {
 		err = joinErrors(fmt.Errorf("%w: %w", ErrBadSnapshot, l.Damaged[0].Err), err)
 	}
 
+	// A listingError tells [MayHide] which snapshots are affected. With an unreadable tombstone, this is unknown.
 	if err == nil || l.tombstoneErr != nil {
 		return err
 	}
@@ -143,7 +145,8 @@ func joinErrors(err, second error) error {
 	return fmt.Errorf("%w; %w", err, second)
 }
 
-// Listing reads all snapshots, and finds those that this machine has seen and that are missing now.
+// Listing reads the tombstones and all snapshots that count. It also finds the snapshots that this machine has seen and
+// that are missing now, and updates its [Memory]. Unreadable or missing documents are no error here: see [Listing.Err].
 func (c *Catalog) Listing(ctx context.Context) (*Listing, error) {
 	_, err := c.ReadTombstones(ctx)
 	if err != nil && !errors.Is(err, ErrBadTombstone) {
@@ -191,6 +194,7 @@ func (c *Catalog) listAll(ctx context.Context) (l *Listing, forgotten []*Snapsho
 		return nil, nil, err
 	}
 
+	// A second Listing collects the forgotten snapshots, so its field Counted has those that can be read.
 	removed := &Listing{stored: l.stored}
 	err = c.readSnapshots(ctx, removed, l.Removed)
 	return l, removed.Counted, err
@@ -258,7 +262,8 @@ func (c *Catalog) findMissing(ctx context.Context, l *Listing) error {
 		return nil
 	}
 
-	// Another process of this machine may have written or seen a snapshot just now.
+	// Another process of this machine may have written or seen a snapshot just now, which the backend does not show
+	// yet. There is no need to wait if an earlier listing has already lacked all these snapshots.
 	if slices.ContainsFunc(l.Missing, func(o SeenObject) bool { return !o.Missing }) {
 		if err := c.awaitChanges(ctx); err != nil {
 			return err
@@ -274,6 +279,8 @@ func (c *Catalog) findMissing(ctx context.Context, l *Listing) error {
 			names = append(names, o.Name)
 		}
 	}
+
+	// readSnapshots appends the snapshots that it finds to l.Counted. They are not missing after all.
 	listed := len(l.Counted)
 	err := c.readSnapshots(ctx, l, names)
 
@@ -314,7 +321,8 @@ func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot
 
 	c.view(func(m *machineState) {
 		for _, s := range newestVersions(l.Counted) {
-			// The copy of a thief's snapshot would count as this machine's.
+			// A thief's snapshot is one that would belong to this machine, except that it arrived after the theft. Its
+			// copy would count as this machine's.
 			fromThief := !m.owns(s) && s.belongsTo(m.History, m.Earlier, true)
 			if !s.Incomplete && !fromThief {
 				copies = append(copies, s.export())

@@ -37,6 +37,7 @@ func (c *Catalog) Costliest(ctx context.Context, n int) ([]Cost, error) {
 		return nil, fmt.Errorf("measuring the backups: %w", err)
 	}
 
+	// Rank the spans by the bytes that have exactly this span.
 	own := c.Own(all)
 	var spans []span
 	for at := range bytes {
@@ -48,6 +49,7 @@ func (c *Catalog) Costliest(ctx context.Context, n int) ([]Cost, error) {
 		return cmp.Or(cmp.Compare(bytes[b], bytes[a]), cmp.Compare(a.first, b.first), cmp.Compare(a.last, b.last))
 	})
 
+	// Deleting the snapshots of a span also frees the chunks of all spans inside it.
 	var costs []Cost
 	for _, chosen := range spans[:min(n, len(spans))] {
 		cost := Cost{Snapshots: all[chosen.first : chosen.last+1]}
@@ -73,7 +75,8 @@ func deletable(choice, own []*Snapshot) bool {
 	return slices.ContainsFunc(own[end:], func(s *Snapshot) bool { return s.Source == source && !s.Incomplete })
 }
 
-// bytesBySpan adds up the stored sizes of the chunks that have the same span in all.
+// bytesBySpan adds up the stored sizes of the chunks that have the same span in all. It walks the snapshots forwards to
+// find the first one that needs each chunk, and backwards to find the last one.
 func (c *Catalog) bytesBySpan(ctx context.Context, all []*Snapshot) (map[span]int64, error) {
 	first, err := c.firstNeeds(ctx, all)
 	if err != nil {

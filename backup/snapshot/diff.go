@@ -52,7 +52,7 @@ func (r *Browser) findOrNil(ctx context.Context, s *Snapshot, name string) (*tre
 	return &e, nil
 }
 
-// diff compares the entries at one path. They may be nil.
+// diff reports the change from a to b at one path, and then the changes below it. Either entry may be nil.
 func (r *Browser) diff(ctx context.Context, name string, a, b *tree.Entry, fn func(Change) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -120,7 +120,8 @@ func changeOf(name, kind string, a, b *tree.Entry) Change {
 	return c
 }
 
-// below returns the entries of a directory, or nothing if other is the same directory.
+// below returns the entries of e that a comparison with other must examine. There are none if e is no directory, or if
+// both directories have the same content.
 func (r *Browser) below(ctx context.Context, e, other *tree.Entry) ([]tree.Entry, error) {
 	if e == nil || e.Type != tree.Dir {
 		return nil, nil
@@ -161,11 +162,13 @@ func sameContent(a, b *tree.Entry) bool {
 
 // sameMetadata compares the attributes that matter to people.
 func sameMetadata(a, b *tree.Entry) bool {
-	// Each change of the attributes sets Ctime.
+	// Each change of the attributes sets Ctime, so the same file with the same Ctime has the same attributes. A zero
+	// Ctime is unknown, and proves nothing.
 	if a.Ctime == b.Ctime && a.Inode == b.Inode && a.Ctime != (tree.Time{}) {
 		return true
 	}
 
+	// Compare all fields, except those that only identify the file, or that sum up the content of a directory.
 	encode := func(e tree.Entry) []byte {
 		e.Ctime = tree.Time{}
 		e.Inode = 0

@@ -26,6 +26,9 @@ type ancestor struct {
 // that continues the old one.
 func (p *Publisher) chooseHistory(ctx context.Context) error {
 	c := p.catalog
+
+	// Strangers have this machine's history, but are not in its record. Imported copies are no evidence of another
+	// writer, and neither are snapshots that say that they could not be recorded.
 	var strangers []*Snapshot
 	c.view(func(m *machineState) {
 		strangers = filter(p.All, func(s *Snapshot) bool {
@@ -44,6 +47,7 @@ func (p *Publisher) chooseHistory(ctx context.Context) error {
 	}
 
 	_ = c.update(func(m *machineState) {
+		// Checkpoints that a tombstone names need not be listed for a prune any more.
 		m.Replaced = slices.DeleteFunc(m.Replaced, c.Store.Removed)
 
 		shared := slices.ContainsFunc(strangers, func(s *Snapshot) bool {
@@ -51,6 +55,8 @@ func (p *Publisher) chooseHistory(ctx context.Context) error {
 		})
 		if shared {
 			c.Log.Warn("another machine writes to the history of this one, so this one begins a new history")
+
+			// The old history belongs to this machine only up to now. m.id chooses the new one.
 			m.tick(calendar.Now())
 			m.Earlier = append(m.Earlier, ancestor{ID: m.History, Until: m.Last})
 			m.History = pack.Name{}
@@ -70,11 +76,12 @@ func (m *machineState) id() pack.Name {
 	return m.History
 }
 
-// Start returns the time of a backup: t, or now if t is zero. It sorts the backup after all others of this machine,
-// whatever the clock says.
+// Start returns the time of a backup: t, or now if t is zero. It also sets the offset that gives the backup a higher
+// [Snapshot.Order] than all others of this machine, whatever the clock says.
 func (p *Publisher) Start(t time.Time) time.Time {
 	err := p.catalog.update(func(m *machineState) {
 		for _, s := range p.All {
+			// The state may be lost or out of date, so the repository may have a later backup than m.Last.
 			if s.Order().After(m.Last) && m.owns(s) {
 				m.Last = s.Order()
 			}
@@ -91,11 +98,13 @@ func (p *Publisher) Start(t time.Time) time.Time {
 	return t.Round(0)
 }
 
-// tick advances Last to now + Ahead. If the clock was set back, it increases Ahead first.
+// tick advances Last to now + Ahead. If that would not be later than Last, because the clock was set back, it increases
+// Ahead first. So each call advances Last by at least a nanosecond.
 func (m *machineState) tick(now time.Time) {
 	// This limit keeps a Duration from overflowing.
 	const most = 200 * 365 * 24 * time.Hour
 
+	// Round(0) drops the monotonic reading, so that only the wall clock counts.
 	now = now.Round(0).UTC()
 	m.Ahead = max(m.Ahead, min(m.Last.Sub(now), most)+1)
 	m.Last = now.Add(m.Ahead)
@@ -156,21 +165,23 @@ func (s *Snapshot) histories() []pack.Name {
 	return ids
 }
 
-// KnowsStolen reports whether the machine that wrote s has replaced the one that wrote old, after a theft.
+// KnowsStolen reports whether the machine that wrote s has replaced the one that wrote old, after a theft. The earlier
+// histories of s say which ones were stolen, and when.
 func (s *Snapshot) KnowsStolen(old *Snapshot) bool {
 	return slices.ContainsFunc(s.earlier, func(p ancestor) bool {
 		if p.Stolen.IsZero() {
 			return false
 		}
 
-		// A machine that was stolen before its first backup is known only by the history that it continues.
+		// A machine that was stolen before its first backup is known only by the history p that it continues. So old is
+		// also from the stolen machine if it continues p without knowing of this theft, and arrived after the theft.
 		unaware := func(q ancestor) bool { return q.ID == p.ID && q.Stolen.Before(p.Stolen) }
 		return p.ID == old.history || (slices.ContainsFunc(old.earlier, unaware) && !old.storedBy(p.Stolen))
 	})
 }
 
-// belongsTo reports whether s belongs to history, or to the part of an earlier history that it continues. If s is
-// trusted, a theft does not matter.
+// belongsTo reports whether s belongs to history, or to the part of an earlier history that it continues. If that
+// history was stolen, the backend must have received s before the theft. With trusted, this condition does not apply.
 func (s *Snapshot) belongsTo(history pack.Name, earlier []ancestor, trusted bool) bool {
 	if s.history != (pack.Name{}) && s.history == history {
 		return true
@@ -193,11 +204,14 @@ func (s *Snapshot) storedBy(t time.Time) bool {
 // Continue begins a new history for this machine. It takes over the snapshots of the machine that wrote last, at all
 // targets. If stolen is not zero, it leaves out those that a backend received later. dir is [Memory.Dir].
 func Continue(dir string, last *Snapshot, stolen time.Time) error {
-	// The clock of either machine may be wrong.
+	// The old machine may have made later backups at other targets, so its history counts up to now. until is now, as a
+	// [Snapshot.Order] of the old machine. The clock of either machine may be wrong, so elapsed is at least 0.
 	elapsed := max(time.Since(last.Time), 0)
 	until := last.Order().Add(elapsed).UTC()
 
 	earlier := append(slices.Clone(last.earlier), ancestor{ID: last.history, Until: until})
+
+	// The theft concerns all earlier histories, too. A history that was stolen before keeps that time.
 	for i := range earlier {
 		if earlier[i].Stolen.IsZero() {
 			earlier[i].Stolen = stolen.UTC()

@@ -38,7 +38,8 @@ func (u *Needs) Walk(ctx context.Context, all ...*Snapshot) error {
 	return nil
 }
 
-// HalfRead returns the chunks of a checkpoint's half-read files, as one file.
+// HalfRead returns the chunks of the files that a checkpoint has only partly read, as one file. The tree does not
+// contain them, but a prune must keep them. For other snapshots, the file is empty.
 func (s *Snapshot) HalfRead() *tree.Entry {
 	return &tree.Entry{Flags: tree.Indirect, Content: s.Beside}
 }

@@ -56,6 +56,7 @@ func (k *Keep) Pinned(group []*Snapshot, pins []Pin, now time.Time) map[*Snapsho
 			continue
 		}
 
+		// Go back from pin.To. The first snapshot at or before pin.From is the last one to keep.
 		for _, s := range slices.Backward(complete) {
 			if s.Source != pin.Source || s.Order().After(pin.To) {
 				continue

@@ -46,17 +46,18 @@ type Publisher struct {
 	history    pack.Name
 	earlier    []ancestor
 	unrecorded bool          // see [Snapshot]
-	foreign    bool          // do not record that this machine wrote the next snapshot
+	skipRecord bool          // do not record that this machine wrote the next snapshot
 	later      time.Duration // for the next snapshot; see [Snapshot.Order]
 }
 
 // unknownLosses differs from every value of [store.Store.Losses].
 const unknownLosses = -1
 
-// Begin reads the tombstones, the snapshots and the index, and repairs torn objects. It also calls
-// [store.Store.ComparePacks].
+// Begin returns the Publisher for one run. It reads the tombstones, the snapshots and the index, and looks for lost
+// packs with [store.Store.ComparePacks]. It repairs torn objects, which an interrupted write has left too short. Then
+// it chooses the history of the new snapshots.
 func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
-	// A checkpoint may contain directories that the run has not read.
+	// A checkpoint may contain directories that the run has not read, so confirm must walk the first one.
 	p := &Publisher{catalog: c, checkpointLosses: unknownLosses}
 	l, err := p.readAll(ctx)
 	if err != nil {
@@ -111,7 +112,9 @@ func (p *Publisher) Stamp(s *Snapshot) {
 }
 
 // Save publishes a new snapshot or checkpoint of this machine, which replaces the earlier checkpoints of its source.
-// They are needed until s is confirmed, so only the next snapshot lists them for a prune.
+//
+// These checkpoints are needed until s is confirmed. So Save only notes them in the state of the machine. The next
+// snapshot lists them in Replaces, and then a prune removes them.
 func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 	p.Stamp(s)
 
@@ -151,6 +154,7 @@ func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
 		s.Unrecorded = p.unrecorded
 	}
 
+	// If the snapshot or its data is gone, store the missing chunks again, and write another version of the snapshot.
 	for range Attempts {
 		if err := p.Write(ctx, s); err != nil {
 			return err
@@ -200,7 +204,7 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 	// Record the snapshot first, because even a failed request may store it.
 	_ = c.update(func(m *machineState) {
 		v := s.version()
-		if !p.foreign && !slices.Contains(m.Wrote, v) {
+		if !p.skipRecord && !slices.Contains(m.Wrote, v) {
 			m.Wrote = append(m.Wrote, v)
 		}
 	})
@@ -213,7 +217,8 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 }
 
 // confirm reports whether the snapshot exists, no tombstone names it, and valid packs contain all its chunks.
-// Otherwise, it also returns the missing chunks, if there are any.
+// Otherwise, it also returns the missing chunks, if there are any. These are steps 4 and 5 of "Publishing a snapshot"
+// in FORMAT.md.
 func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (whole bool, missing ChunkSet, err error) {
 	c := p.catalog
 	if _, err := c.ReadTombstones(ctx); err != nil {
@@ -244,6 +249,8 @@ func (p *Publisher) confirm(ctx context.Context, s *Snapshot) (whole bool, missi
 // been removed or lost since the chunks of this run were last known to be stored.
 func (p *Publisher) missingChunks(ctx context.Context, s *Snapshot) (ChunkSet, error) {
 	c := p.catalog
+
+	// Losses counts the packs that have stopped being valid. checked is this count at the last successful check.
 	checked := &p.completeLosses
 	if s.Incomplete {
 		checked = &p.checkpointLosses

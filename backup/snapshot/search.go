@@ -95,6 +95,7 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 		return nil, err
 	}
 
+	// Keep the entries that match, and the subdirectories that lead to a match.
 	var found foundDir
 	for i, e := range entries {
 		if below[i] != nil {
@@ -108,7 +109,8 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 		}
 	}
 
-	// Equal directories are stored once, so that compare can skip them.
+	// Another goroutine may have searched the same directory meanwhile. Use its result, because compare skips equal
+	// directories by their pointers.
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if d, known := x.dirs[id]; known {
@@ -121,7 +123,8 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 	return d, nil
 }
 
-// subdirs searches the directories among entries, several at a time.
+// subdirs searches the directories among entries, several at a time. The result has one element for each entry, which
+// is nil unless the entry is a directory with matches.
 func (x *searcher) subdirs(ctx context.Context, entries []tree.Entry) ([]*foundDir, error) {
 	x.browser.chunkStore.Prefetch(ctx, x.unread(store.Subtrees(entries)))
 	found := make([]*foundDir, len(entries))

@@ -149,5 +149,8 @@ func (c *Catalog) writeTime(name pack.Name, info upstream.Info) time.Time {
 	if !inSecondHalf && c.Store.CachedFor("tombstones", name) >= Waiting/2 {
 		c.Store.PutCached("waited", name, nil)
 	}
+
+	// In the first half, the file "waited" does not exist, so the tombstone seems to be half a period old. It seems to
+	// be a whole period old when this file has reached the age of half a period.
 	return time.Now().Add(-Waiting/2 - c.Store.CachedFor("waited", name))
 }

@@ -28,6 +28,7 @@ func (m *machineState) describe(name pack.Name, readable []*Snapshot) (u unread)
 		}
 	}
 
+	// A snapshot that names it as its parent has the same source, and is later.
 	id := name.String()
 	for _, child := range readable {
 		if child.Parent != id {
@@ -41,7 +42,8 @@ func (m *machineState) describe(name pack.Name, readable []*Snapshot) (u unread)
 	return u
 }
 
-// latestOrder returns an upper limit for the [Snapshot.Order] of o.
+// latestOrder returns an upper limit for the [Snapshot.Order] of o. o.Time is rounded down to a second, and m.Ahead is
+// the largest offset that this machine has added to a time.
 func (m *machineState) latestOrder(o SeenObject) time.Time {
 	return time.Unix(o.Time+1, 0).Add(m.Ahead)
 }
@@ -55,7 +57,7 @@ type listingError struct {
 func (e *listingError) Unwrap() error { return e.error }
 
 // MayHide reports whether err, from [Catalog.Snapshots], may stand for a backup that is later than s. err may join the
-// errors of several repositories.
+// errors of several repositories. An error that does not say which snapshots are unreadable may hide any backup.
 func MayHide(err error, s *Snapshot) bool {
 	switch e := err.(type) {
 	case nil:

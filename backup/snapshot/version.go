@@ -10,11 +10,15 @@ import (
 	"slices"
 )
 
-// version is a hash of the fields that all versions of a snapshot share. The field first alone is not enough: an
-// attacker who can add snapshots could hide an old snapshot behind a false version, or pass one off as this machine's.
+// version is the same for all versions of one snapshot. A snapshot gets a new version, with a new ID, when it is
+// written again, for example by [Catalog.Unforget].
+//
+// It is a hash of the fields that all versions share. The field First alone is not enough: an attacker who can add
+// snapshots could hide an old snapshot behind a false version, or pass one off as this machine's.
 type version [16]byte
 
 func (s *Snapshot) version() version {
+	// Reset the fields in which versions may differ. Generation is 1, because encode leaves out First if it is 0.
 	shared := *s
 	shared.Generation = 1
 	shared.Tags = nil
@@ -45,7 +49,7 @@ func newestVersions(all []*Snapshot) []*Snapshot {
 		}
 		newest.replaced = append(newest.replaced, s.Name)
 
-		// A version from a thief must not make a backup look newer than the theft.
+		// Keep the earliest time of arrival. A version from a thief must not make a backup look newer than the theft.
 		if s.storedBy(newest.stored) {
 			newest.stored = s.stored
 		}
@@ -70,7 +74,7 @@ func (p *Publisher) Rewrite(ctx context.Context, s *Snapshot) error {
 // written by this machine.
 func (p *Publisher) Replace(ctx context.Context, s, next *Snapshot) error {
 	next.replaced = nil
-	p.catalog.view(func(m *machineState) { p.foreign = !m.guards(s) })
+	p.catalog.view(func(m *machineState) { p.skipRecord = !m.guards(s) })
 	if err := p.Rewrite(ctx, next); err != nil {
 		return err
 	}
