@@ -36,7 +36,8 @@ type Baseline struct {
 // errNeedsFullScan means that the result of a partial scan must not be published.
 var errNeedsFullScan = errors.New("the whole source must be scanned")
 
-// touchedPaths returns the paths that the run scans, or nil if it must scan everything.
+// touchedPaths returns the paths for a partial scan, or nil if the run must scan everything. A partial scan needs the
+// snapshot that the baseline remembers as its parent, no pack lost since then, and the same rules for choosing files.
 func (x *run) touchedPaths() []string {
 	b := x.options.Baseline
 	if b == nil || x.options.Touched == nil || x.options.RereadAll || x.options.Losses.Accept {
@@ -50,6 +51,7 @@ func (x *run) touchedPaths() []string {
 		return nil
 	}
 
+	// The result is not nil even if no path was touched. A path that is not below the source demands a full scan.
 	paths := []string{}
 	for _, path := range x.options.Touched {
 		path = filepath.ToSlash(path)
@@ -68,9 +70,10 @@ func (x *run) touchedPaths() []string {
 	return paths
 }
 
-// compare finds the paths that the scan has found changed. It makes the result of a partial scan describe the whole
-// source, or returns errNeedsFullScan.
+// compare sets x.differs to the paths that have changed since the parent snapshot. After a partial scan, it also
+// completes res, so that it describes the whole source. If this is not possible, it returns errNeedsFullScan.
 func (x *run) compare(ctx context.Context, res *scan.Result) error {
+	// Until more is known, the whole source counts as changed.
 	x.differs = []string{x.options.Path}
 	if x.options.Baseline == nil || x.parent == nil || res.Single {
 		return nil
@@ -110,6 +113,7 @@ func (x *run) addUntouched(res *scan.Result, more report.Statistics) {
 	res.Users = merged(x.parent.Users, res.Users)
 	res.Groups = merged(x.parent.Groups, res.Groups)
 
+	// The problems that the last backup has found still apply to the paths that this scan has not examined.
 	examined := scan.Examined(x.options.Path, x.touched)
 	examinedFile := func(f report.FileError) bool { return examined(f.Path) }
 	found := &x.options.Baseline.found
@@ -136,7 +140,7 @@ func merged(older, newer map[uint32]string) map[uint32]string {
 	return all
 }
 
-// remember updates the baseline with the result of the run.
+// remember updates the baseline with the result of the run. After an error, the next backup scans everything.
 func (x *run) remember(s *snapshot.Snapshot, rep *report.Report, err error) {
 	b := x.options.Baseline
 	if b == nil {
@@ -144,6 +148,8 @@ func (x *run) remember(s *snapshot.Snapshot, rep *report.Report, err error) {
 	}
 
 	*b = Baseline{Partial: x.touched != nil, Differs: x.differs}
+
+	// A partial scan takes over the problems of untouched files from these lists, so they must not be cut off.
 	listsAll := max(len(rep.Failed), len(rep.Warnings)) < report.MaxListed
 	if err != nil || !listsAll {
 		return

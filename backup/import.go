@@ -29,8 +29,8 @@ type ImportReport struct {
 	Failed    []report.FileError   `json:"failed"`    // unreadable files; their snapshots mark them as missing
 }
 
-// foreign is another repository, from which snapshots are imported. Its methods return an error
-// only if they cannot read that repository.
+// foreign is another repository, from which snapshots are imported. Its methods return an error only if they cannot
+// read that repository. In this file, "there" means that repository, and "here" the one that gets the copies.
 type foreign interface {
 	// dir returns the entries of a directory, ascending by name.
 	dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, error)
@@ -111,6 +111,7 @@ func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error
 		return err
 	}
 
+	// known has the copies that are here, by the IDs of their originals.
 	known := make(map[string]*snapshot.Snapshot)
 	for _, s := range b.publisher.All {
 		known[s.Origin] = s
@@ -122,6 +123,8 @@ func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error
 	for _, f := range there {
 		if s := known[f.Origin]; s != nil {
 			b.result.Present++
+
+			// An earlier import could not read some files that the original has.
 			if s.Partial && !f.Partial {
 				b.result.Partial = append(b.result.Partial, s.ID)
 			}
@@ -138,8 +141,8 @@ func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error
 	return nil
 }
 
-// seed compares the snapshots of earlier imports with their originals, and remembers the files that are equal. The
-// import does not read these files again.
+// seed lets an import continue where an earlier one has ended, without reading the same files again. It compares each
+// imported snapshot that precedes a new one with its original, and remembers the equal files and directories.
 func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known map[string]*snapshot.Snapshot) error {
 	// For each host and path, newest has the last imported snapshot before the next new one.
 	newest := make(map[string]*foreignSnapshot)
@@ -162,8 +165,10 @@ func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known map
 	return nil
 }
 
-// reconcile compares a directory of the other repository with its copy here, and remembers the equal files and
-// directories. Files and directories that cannot be read are imported again.
+// reconcile compares a directory of the other repository with its copy here. It adds the files that are completely
+// stored here to b.files. It adds a directory to b.dirs only if this is true for everything in it.
+//
+// It returns an error only if ctx is done. An unreadable file or directory is not remembered, so it is imported again.
 func (b *importer) reconcile(ctx context.Context, there *foreignEntry, here *tree.Entry) error {
 	_, known := b.dirs[there.key]
 	if known || here.Flags&tree.Missing != 0 {
@@ -178,6 +183,7 @@ func (b *importer) reconcile(ctx context.Context, there *foreignEntry, here *tre
 		return ctx.Err()
 	}
 
+	// whole stays true while each original has a complete copy.
 	whole := len(originals) == len(copies)
 	sum := knownDir{id: here.Subtree, size: here.Size, count: here.Count}
 	for i := range originals {
@@ -298,6 +304,7 @@ func (b *importer) dir(ctx context.Context, path string, there *foreignEntry, e 
 		return err
 	}
 
+	// Later snapshots may reuse the directory only if nothing in it has failed.
 	if b.log.Failures() == failures && e.Flags&tree.Missing == 0 {
 		b.dirs[there.key] = knownDir{
 			id:     e.Subtree,
@@ -401,6 +408,8 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 	}
 
 	b.log.Failed(path, err)
+
+	// The original is unreadable or too short. The copy keeps only the metadata of the file.
 	b.stats.Bytes -= e.Size
 	e.Flags |= tree.Missing
 	e.Content = nil

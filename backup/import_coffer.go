@@ -43,7 +43,8 @@ func Import(
 // fromRepo implements foreign for a repository of coffer.
 type fromRepo struct{ chunkStore *store.Store }
 
-// entry converts an entry of the other repository.
+// entry converts an entry of the other repository. It clears the ids of the chunks, because the import cuts the content
+// again. The field from keeps the original entry, for reading.
 func (f fromRepo) entry(e *tree.Entry) foreignEntry {
 	out := foreignEntry{Entry: *e, from: e}
 	out.Content = nil

@@ -83,6 +83,9 @@ func (f *fromRestic) snapshots(ctx context.Context, source func(string) string) 
 }
 
 // split returns a snapshot for each path of x. Together, they contain all files of x.
+//
+// A snapshot of restic has one tree for all its paths. A route is the list of names that lead from the root of this
+// tree to one path. See descend for how the two can differ.
 func (f *fromRestic) split(
 	ctx context.Context, x *restic.Snapshot, source func(string) string,
 ) (out []*foreignSnapshot, err error) {
@@ -92,7 +95,8 @@ func (f *fromRestic) split(
 		from:  resticDir{id: x.Tree},
 	}
 
-	// relative is the number of the path whose route lacks the most parts.
+	// relative is the index of the path whose route lacks the most names. If restic was given "." as a path, this one
+	// is the best guess.
 	var relative, mostLacking int
 	var routes [][]string
 	for i, path := range x.Paths {
@@ -111,7 +115,8 @@ func (f *fromRestic) split(
 		}
 	}
 
-	// If files remain, restic has saved a path as ".", and its route only leads to an entry with the same name.
+	// Files outside all routes show that restic was given ".", and has put the content of that folder at the root. Then
+	// the route of this path only leads to an entry with the same name, and its snapshot needs the whole root.
 	covered, err := f.covers(ctx, &root, routes)
 	if !covered && len(out) > 0 {
 		out[relative].top = root
@@ -135,10 +140,14 @@ func convertSnapshot(x *restic.Snapshot, path, source string) snapshot.Snapshot 
 	}
 }
 
-// descend moves s.top from the root to the directory at s.Path, or to the directory of a single file. It returns the
-// names that lead there. If the snapshot does not contain the path, restic has saved it as ".", so it is the root.
+// descend finds s.Path in the tree of a restic snapshot, and returns the route to it. s.top is the root of the tree at
+// the call. Afterwards, it is the directory at s.Path, or the directory of a single file.
+//
+// restic records the absolute path, but builds its tree from the path as the user has typed it. For /home/ann/photos,
+// the route is home/ann/photos if the path was absolute, and photos after "restic backup photos". After "restic backup
+// .", the content is at the root. Then the route is usually empty, and s.top stays.
 func (f *fromRestic) descend(ctx context.Context, s *foreignSnapshot) (route []string, err error) {
-	// If the path was relative, restic stores the directory below the root with only the last parts of its path.
+	// Try the whole path first, and then drop one leading name after the other.
 	for route = tree.Split(s.Path); len(route) > 0; route = route[1:] {
 		entry, parent, err := f.follow(ctx, s.top, route)
 		if err != nil {
@@ -148,6 +157,8 @@ func (f *fromRestic) descend(ctx context.Context, s *foreignSnapshot) (route []s
 			continue
 		}
 
+		// The top of a single file is its directory, without the other entries. This differs from the whole directory,
+		// so it needs its own key.
 		s.Single = entry.Type != tree.Dir
 		if s.Single {
 			s.top = *parent
@@ -156,6 +167,8 @@ func (f *fromRestic) descend(ctx context.Context, s *foreignSnapshot) (route []s
 		} else {
 			s.top = *entry
 		}
+
+		// The top directory of every snapshot has this name.
 		s.top.Name = "root"
 		break
 	}
@@ -188,6 +201,7 @@ func (f *fromRestic) follow(
 
 // covers reports whether everything in dir is at or below the end of a route.
 func (f *fromRestic) covers(ctx context.Context, dir *foreignEntry, routes [][]string) (bool, error) {
+	// next has the rest of each route, by its first name. A route that ends here covers all of dir.
 	next := make(map[string][][]string)
 	for _, r := range routes {
 		if len(r) == 0 {
@@ -217,6 +231,7 @@ type resticDir struct {
 	only string // "": all entries
 }
 
+// dir implements foreign. It leaves out entries that coffer cannot store, and repeated names.
 func (f *fromRestic) dir(ctx context.Context, e *foreignEntry) ([]foreignEntry, error) {
 	d, _ := e.from.(resticDir)
 	nodes, err := f.repo.Tree(ctx, d.id)
@@ -246,7 +261,8 @@ var resticTypes = map[string]tree.Type{
 	"chardev": tree.CharDevice,
 }
 
-// entry converts a node. It returns false for sockets and unknown types.
+// entry converts a node, which is restic's term for an entry. It returns false for sockets, unknown types, and names
+// that are too long.
 func (f *fromRestic) entry(n *restic.Node) (foreignEntry, bool) {
 	kind, ok := resticTypes[n.Type]
 	if !ok || len(n.Name) > tree.MaxName {
@@ -273,6 +289,7 @@ func (f *fromRestic) entry(n *restic.Node) (foreignEntry, bool) {
 
 	switch kind {
 	case tree.File:
+		// The content is a list of blobs, which are restic's chunks. Files with the same list have the same key.
 		h := sha256.New()
 		for _, id := range n.Content {
 			h.Write(id[:])

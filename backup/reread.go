@@ -25,6 +25,8 @@ func RereadRounds(dir string) ([]RereadRound, error) {
 	var notable []RereadRound
 	for _, top := range slices.Sorted(maps.Keys(rounds)) {
 		round := rounds[top]
+
+		// Weak means that the file system has no real change time. Its round should take a month, and any other a year.
 		if !round.Weak && round.Length <= reread.Year {
 			continue
 		}

@@ -58,7 +58,8 @@ func (r *Repo) BackupStream(
 	return s, rep, nil
 }
 
-// stream implements BackupStream. The options are complete.
+// stream implements BackupStream. The options are complete. It stores the data first, and then publishes the snapshot,
+// unless the stream has shrunk too much (see [ShrunkError]).
 func (r *Repo) stream(
 	ctx context.Context, o *BackupOptions, body io.Reader,
 ) (*snapshot.Snapshot, report.Report, error) {
@@ -80,6 +81,7 @@ func (r *Repo) stream(
 	s.Root = top
 	s.Single = true
 
+	// The parent is this machine's newest snapshot of the source.
 	var last *snapshot.Snapshot
 	for _, old := range r.Own(slices.SortedFunc(slices.Values(publisher.All), snapshot.OldestFirst)) {
 		if old.Source == s.Source {
