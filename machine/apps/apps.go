@@ -41,6 +41,8 @@ type Volume struct{ Project, Path string }
 func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, servers []Server, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
+
+	// places grows to dir and all folders that the Docker projects in dir mount.
 	places := []string{dir}
 	inPlaces := func(p string) bool {
 		return slices.ContainsFunc(places, func(place string) bool {
@@ -48,6 +50,7 @@ func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, serv
 			return in
 		})
 	}
+
 	containers, err := Containers(ctx)
 	for _, c := range containers {
 		project, at := c.Project()
@@ -55,7 +58,7 @@ func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, serv
 			continue
 		}
 		for _, p := range c.Folders() {
-			if !inPlaces(p) && copier(u, p) == nil {
+			if !inPlaces(p) && folderContaining(u, p) == nil {
 				volumes = append(volumes, Volume{project, p})
 			}
 			places = append(places, p)
@@ -64,10 +67,11 @@ func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, serv
 	return volumes, Find(ctx, func(p string) bool { return inPlaces(p) && !hasDump(u, p) }), err
 }
 
-// copier returns a folder of the settings whose backups contain a directory, or nil.
-func copier(u *config.User, dir string) *config.Folder {
+// folderContaining returns a folder of the settings whose backups contain a directory, or nil.
+func folderContaining(u *config.User, dir string) *config.Folder {
 	for _, f := range u.Folders {
 		at, in := config.Within(f.Path, dir)
+		// The backups lack dir if a pattern excludes dir or a folder above it.
 		for rules := ignore.Folder(f.Path, f.Exclude); in && at != "."; at = path.Dir(at) {
 			in = !rules.Match(at, true)
 		}
@@ -78,6 +82,7 @@ func copier(u *config.User, dir string) *config.Folder {
 	return nil
 }
 
+// hasDump reports whether the settings back up a dump of the server in dir. See [Server.Dump].
 func hasDump(u *config.User, dir string) bool {
 	return slices.ContainsFunc(u.Folders, func(f config.Folder) bool { return f.Path == dir+".sql" })
 }
@@ -89,7 +94,7 @@ func Undumped(ctx context.Context, u *config.User) []Server {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
 	all := Find(ctx, func(p string) bool {
-		f := copier(u, p)
+		f := folderContaining(u, p)
 		return f != nil && f.Before == "" && !hasDump(u, p)
 	})
 	return slices.DeleteFunc(all, func(s Server) bool { return s.Err != nil })
@@ -122,7 +127,7 @@ func WithoutDumped(u *config.User, folder string) (patterns []string) {
 // while its server starts, and files of a running server are a poor substitute.
 const dumpPatience = 24 * time.Hour
 
-// failureFile exists while the dumps f fail. It has the time of the first failure.
+// failureFile returns the file that exists while the dumps of f fail. Its modification time is the first failure.
 func failureFile(u *config.User, f config.Folder) string {
 	return filepath.Join(u.StateDir, fmt.Sprintf("dump-failed-%.8x", sha256.Sum256([]byte(f.Name))))
 }
@@ -137,14 +142,18 @@ func NoteDump(u *config.User, f config.Folder, err error) {
 	}
 }
 
-// CopyUndumped lets a backup contain the folder of a database server unless a dump replaces it. A dump does so if the
-// repository has one, the dumps have not failed for a day, and the folder still contains a server.
+// CopyUndumped lets a backup contain the folder of a database server unless a dump replaces it. It does so by removing
+// the patterns of [WithoutDumped] from o.Private.
+//
+// A dump replaces the folder if the repository has one, the dumps have not been failing for more than a day, and the
+// folder still contains a server.
 func CopyUndumped(ctx context.Context, u *config.User, repo *backup.Repo, folder string, o *backup.BackupOptions) {
 	for _, f := range u.Folders {
 		patterns := dumpPatterns(folder, f)
 		if patterns == nil {
 			continue
 		}
+
 		all, _ := repo.Snapshots(ctx) // after an error, the files are copied
 		saved := slices.ContainsFunc(repo.Own(all), func(s *snapshot.Snapshot) bool { return s.Source == f.Name })
 		failure, err := os.Stat(failureFile(u, f))

@@ -42,10 +42,13 @@ var ErrNoOutput = errors.New("nothing was saved")
 func ReadOutput(ctx context.Context, f config.Folder, read func(io.Reader) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	out, in := io.Pipe()
+
+	// If read returns early, these calls close the pipe, stop the command, and wait for it, in this order.
 	var running sync.WaitGroup
 	defer running.Wait()
 	defer cancel()
 	defer out.Close()
+
 	running.Go(func() {
 		var printed Output
 		err := run(ctx, f.User, f.Command, nil, io.MultiWriter(in, &printed))
@@ -57,6 +60,7 @@ func ReadOutput(ctx context.Context, f config.Folder, read func(io.Reader) error
 	return read(out)
 }
 
+// run runs a command as a user, for at most commandTime. Its error includes the end of the standard error output.
 func run(ctx context.Context, username string, args []string, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTime)
 	defer cancel()
@@ -83,19 +87,21 @@ func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, er
 	}
 
 	var env []string // nil: that of this process
+
+	// systemd sets this variable for the processes of a service.
 	if os.Getenv("INVOCATION_ID") != "" {
-		run := []string{"systemd-run", "--quiet", "--pipe", "--wait", "--collect"}
+		wrapped := []string{"systemd-run", "--quiet", "--pipe", "--wait", "--collect"}
 		if os.Geteuid() != 0 {
-			run = append(run, "--user")
+			wrapped = append(wrapped, "--user")
 		}
 		if username != "" {
-			run = append(run, "--uid="+username)
+			wrapped = append(wrapped, "--uid="+username)
 		}
-		run = append(run, "--", args[0])
+		wrapped = append(wrapped, "--", args[0])
 		for _, arg := range args[1:] {
-			run = append(run, strings.ReplaceAll(arg, "$", "$$")) // otherwise, systemd replaces variables
+			wrapped = append(wrapped, strings.ReplaceAll(arg, "$", "$$")) // otherwise, systemd replaces variables
 		}
-		args = run
+		args = wrapped
 	} else if username != "" {
 		// Without setsid, this user could take over the command, and type into root's terminal.
 		args = append([]string{"setsid", "-w", "runuser", "-u", username, "--"}, args...)
@@ -125,6 +131,7 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// text returns the bytes as a suffix for an error message, or "" if there are only spaces.
 func (t *tail) text() string {
 	if s := strings.TrimSpace(string(t.data)); s != "" {
 		return ": " + s

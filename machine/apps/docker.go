@@ -25,11 +25,13 @@ func Containers(ctx context.Context) (all []Container, err error) {
 	if err != nil || out == "" {
 		return nil, err
 	}
+
 	inspect := append([]string{"docker", "container", "inspect"}, strings.Fields(out)...)
 	out, err = output(ctx, "", nil, inspect...)
 	if err == nil {
 		err = json.Unmarshal([]byte(out), &all)
 	}
+	// Docker prints each name with a leading slash.
 	for i := range all {
 		all[i].Name = strings.TrimPrefix(all[i].Name, "/")
 	}

@@ -31,7 +31,7 @@ func TestMySQL(t *testing.T) {
 	m.Shows(0, "", "bash", "-c", "mysql -u root -e 'select 1'")
 	m.Sh("mysql -u root -e 'create database shop; create table shop.t(i int primary key); insert into shop.t values (1), (2)'")
 
-	servers := Find(t.Context(), func(dir string) bool { return same(dir, m.Path("db")) })
+	servers := Find(t.Context(), func(dir string) bool { return sameFile(dir, m.Path("db")) })
 	if len(servers) != 1 || servers[0].Name != "MySQL" || servers[0].Err != nil {
 		t.Fatalf("found %+v", servers)
 	}

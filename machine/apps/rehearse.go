@@ -11,13 +11,15 @@ import (
 	"strings"
 )
 
+// The shell script of a rehearsal is scriptPrelude, followed by the script for the kind of server. try.sh describes its
+// arguments and its output.
 var (
 	//go:embed try.sh
-	tryAny string
+	scriptPrelude string
 	//go:embed postgres.sh
-	tryPostgres string
+	postgresScript string
 	//go:embed mariadb.sh
-	tryMariaDB string
+	mariaDBScript string
 )
 
 // ErrRefused means that an empty server could not load a dump.
@@ -27,28 +29,37 @@ var ErrRefused = errors.New("an empty server refuses the dump")
 // installed programs, or the image of the server's container without a network. Errors other than [ErrRefused] say
 // nothing about the dump.
 func (s Server) Rehearse(ctx context.Context, dump io.Reader, size int64) (tables int, err error) {
-	if s.try == "" {
+	if s.rehearsal == "" {
 		return 0, fmt.Errorf("coffer cannot start %s", s.Name)
 	}
+
+	// Some extensions of PostgreSQL need their libraries from the start. So the new server loads those of the real one.
 	var preload string
-	if s.try == tryPostgres { // some extensions need their libraries from the start
+	if s.rehearsal == postgresScript {
 		if preload, err = s.query(ctx, "show shared_preload_libraries;"); err != nil {
 			return 0, err
 		}
 	}
-	user := s.runAs
-	args := []string{"sh", "-c", tryAny + s.try, "sh", strconv.FormatInt(3*size/1024, 10), preload}
+
+	// The script gets two arguments after its own name, "sh". The first is the free space that it demands for the new
+	// server, in KiB: three times the size of the dump. The second lists the libraries.
+	runAs := s.runAs
+	args := []string{"sh", "-c", scriptPrelude + s.rehearsal, "sh", strconv.FormatInt(3*size/1024, 10), preload}
 	if s.Container != "" {
-		image, err := output(ctx, user, nil, "docker", "container", "inspect", "--format", "{{.Image}}", s.Container)
+		// The script runs in a temporary container with the same image.
+		image, err := output(ctx, runAs, nil, "docker", "container", "inspect", "--format", "{{.Image}}", s.Container)
 		if err != nil {
 			return 0, err
 		}
-		args = append([]string{"docker", "run", "--rm", "-i", "--network", "none", "--user", s.user, "--entrypoint",
-			"sh", image}, args[1:]...)
-	} else if user == "" && os.Geteuid() == 0 {
-		user = s.user
+		args = append([]string{"docker", "run", "--rm", "-i", "--network", "none", "--user", s.serverUser,
+			"--entrypoint", "sh", image}, args[1:]...)
+	} else if runAs == "" && os.Geteuid() == 0 {
+		// The new server must not run as root, so it runs as the usual user of such servers.
+		runAs = s.serverUser
 	}
-	out, err := output(ctx, user, dump, args...)
+
+	// The script reads the dump. It prints the number of tables, or "refused:" and the server's error.
+	out, err := output(ctx, runAs, dump, args...)
 	if why, ok := strings.CutPrefix(out, "refused:"); ok {
 		return 0, fmt.Errorf("%w:%s", ErrRefused, why)
 	} else if err != nil {

@@ -18,15 +18,15 @@ import (
 
 // Kind is a kind of database server. Its commands are parts of shell lines.
 type Kind struct {
-	Name   string
-	mark   string // a file in the folder of each server
-	login  string // variables for the commands in a container of the official image
-	dump   string // prints all databases
-	client string // runs the SQL on its standard input
-	terse  string // options with which client prints only values
-	where  string // SQL that prints the folder of the server
-	user   string // of a server in a container
-	try    string // see [Server.Rehearse]; "": there is no rehearsal
+	Name       string
+	mark       string // a file in the folder of each server
+	login      string // variables for the commands in a container of the official image
+	dump       string // prints all databases
+	client     string // runs the SQL on its standard input
+	terse      string // options with which client prints only values
+	dirQuery   string // SQL that prints the folder of the server
+	serverUser string // of a server in a container
+	rehearsal  string // see [Server.Rehearse]; "": there is no rehearsal
 }
 
 const mysqlDump = " -u root --single-transaction --all-databases --routines --events --flush-privileges"
@@ -38,11 +38,13 @@ const withoutGTIDs = " --loose-set-gtid-purged=OFF"
 // whereMariaDB prints nothing for a MySQL server, which answers MariaDB's client, too.
 const whereMariaDB = "select @@datadir from dual where version() like '%MariaDB%';"
 
+// kinds lists the servers that coffer can dump. The values are in the order of the fields of [Kind].
 var kinds = []*Kind{
 	{"PostgreSQL", "PG_VERSION", `PGUSER="${POSTGRES_USER:-postgres}" `,
-		"pg_dumpall --clean --if-exists", "psql -d postgres", " -wXAt", "show data_directory;", "postgres", tryPostgres},
+		"pg_dumpall --clean --if-exists", "psql -d postgres", " -wXAt", "show data_directory;", "postgres",
+		postgresScript},
 	{"MariaDB", "ibdata1", `MYSQL_PWD="${MARIADB_ROOT_PASSWORD:-$MYSQL_ROOT_PASSWORD}" `,
-		"mariadb-dump" + mysqlDump, "mariadb -u root", " -N", whereMariaDB, "mysql", tryMariaDB},
+		"mariadb-dump" + mysqlDump, "mariadb -u root", " -N", whereMariaDB, "mysql", mariaDBScript},
 	{"MySQL", "ibdata1", `MYSQL_PWD="$MYSQL_ROOT_PASSWORD" `,
 		"mysqldump" + mysqlDump + withoutGTIDs, "mysql -u root", " -N", "select @@datadir;", "mysql", ""},
 }
@@ -66,6 +68,7 @@ func (s Server) command(line string) []string {
 	return args
 }
 
+// query runs SQL on the server, and returns the values that it prints.
 func (s Server) query(ctx context.Context, sql string) (string, error) {
 	return output(ctx, s.runAs, strings.NewReader(sql), s.command(s.client+s.terse)...)
 }
@@ -79,6 +82,9 @@ func (s Server) Dump() config.Folder {
 func Of(f config.Folder) (s Server, ok bool) {
 	s.Dir = strings.TrimSuffix(f.Path, ".sql")
 	s.runAs = f.User
+
+	// Guess the fields from the command, and then check that they give the same command. With Docker, it begins with
+	// "docker exec -i CONTAINER". Its last argument is the variables, followed by the dump command.
 	if len(f.Command) > 3 {
 		s.Container = f.Command[3]
 	}
@@ -99,8 +105,9 @@ func (s Server) Exists() bool {
 	return ok
 }
 
-// look returns the owner of the server's folder, and the lines of PostgreSQL's postmaster.pid. The mark must belong to
-// this owner. Otherwise, anybody could turn a shared folder into a server, and backups would leave it out.
+// look returns the owner of the server's folder, and the lines of PostgreSQL's postmaster.pid. ok says whether the
+// folder has the file that marks a server of this kind. That file must belong to the owner of the folder. Otherwise,
+// anybody could turn a shared folder into a server, and backups would leave it out.
 func (s Server) look() (owner uint32, pid []string, ok bool) {
 	d, err := osfs.Open(s.Dir)
 	if err != nil {
@@ -140,18 +147,22 @@ func Find(ctx context.Context, want func(dir string) bool) (all []Server) {
 		if !slices.Contains([]string{"postgres\n", "postmaster\n", "mariadbd\n", "mysqld\n"}, string(name)) {
 			continue
 		}
+
+		// A server may have several processes, but is listed once.
 		dir, err := os.Readlink(process + "/cwd")
-		if err != nil || slices.ContainsFunc(all, func(s Server) bool { return same(s.Dir, process+"/cwd") }) {
+		if err != nil || slices.ContainsFunc(all, func(s Server) bool { return sameFile(s.Dir, process+"/cwd") }) {
 			continue
 		}
 
+		// The process may run in any container that mounts its folder, or without Docker.
 		candidates := mountedAt(containers(), dir)
-		// A container must not choose as which user of this machine commands run.
-		if same(process+"/root", "/") {
+		// Only a process with the root folder of this machine counts as running without Docker. Otherwise, a container
+		// could choose as which user of this machine commands run.
+		if sameFile(process+"/root", "/") {
 			candidates = append(candidates, Server{Dir: dir})
 		}
 		candidates = slices.DeleteFunc(candidates, func(s Server) bool {
-			return !same(s.Dir, process+"/cwd") || !want(s.Dir)
+			return !sameFile(s.Dir, process+"/cwd") || !want(s.Dir)
 		})
 		if s := reach(ctx, process, candidates); s.Kind != nil {
 			all = append(all, s)
@@ -173,10 +184,13 @@ func mountedAt(containers []Container, dir string) (all []Server) {
 	return all
 }
 
-// reach returns the first way on which the server with a process answers. It asks for the folder of the server, because
-// the dump of another server must never replace these files. If no way works, it returns the first one, with Err.
-func reach(ctx context.Context, process string, ways []Server) (first Server) {
-	for _, s := range ways {
+// reach returns the first candidate through which a running server answers. process is the server's folder in /proc.
+// Each candidate is tried with each kind of server. The answer must name the right folder, because the dump of another
+// server must never replace these files.
+//
+// If none answers, reach returns the first one tried, with Err. Kind is nil if no candidate has the files of a server.
+func reach(ctx context.Context, process string, candidates []Server) (first Server) {
+	for _, s := range candidates {
 		for _, s.Kind = range kinds {
 			owner, pid, ok := s.look()
 			if !ok {
@@ -184,14 +198,17 @@ func reach(ctx context.Context, process string, ways []Server) (first Server) {
 			}
 			if s.Container != "" {
 				s.variables = s.login
-			} else if len(pid) > 5 { // with PGREQUIREPEER, no other user can answer while the server is stopped
+			} else if len(pid) > 5 {
+				// PostgreSQL has written its port to pid[3], and the folder of its socket to pid[4]. With
+				// PGREQUIREPEER, no other user can answer while the server is stopped.
 				s.runAs = cmp.Or(osfs.UserName(owner), "nobody")
 				s.variables = "PGHOST=" + human.ShellWord(pid[4]) + " PGPORT=" + human.ShellWord(pid[3]) +
 					" PGREQUIREPEER=" + human.ShellWord(s.runAs) + " "
 			}
+
 			var dir string
-			dir, s.Err = s.query(ctx, s.where)
-			if s.Err == nil && same(process+"/root/"+dir, s.Dir) {
+			dir, s.Err = s.query(ctx, s.dirQuery)
+			if s.Err == nil && sameFile(process+"/root/"+dir, s.Dir) {
 				return s
 			} else if s.Err == nil {
 				s.Err = errors.New("another server answers in its place")
@@ -204,7 +221,8 @@ func reach(ctx context.Context, process string, ways []Server) (first Server) {
 	return first
 }
 
-func same(a, b string) bool {
+// sameFile reports whether both paths lead to the same existing file or folder.
+func sameFile(a, b string) bool {
 	x, errX := os.Stat(a)
 	y, errY := os.Stat(b)
 	return errX == nil && errY == nil && os.SameFile(x, y)
