@@ -77,6 +77,7 @@ func Deleted(t *machine.Target) []machine.Finding {
 		Fix: "If you did not: coffer forget --undo; then coffer key replace. If you did: coffer check --quick --accept"}}
 }
 
+// target checks that coffer can write, read and delete at t, and that the clock of t agrees with this machine's.
 func (f *findings) target(ctx context.Context, t *machine.Target) {
 	ctx, cancel := context.WithTimeout(ctx, testTimeout)
 	defer cancel()
@@ -135,6 +136,7 @@ func (f *findings) secrets() {
 			continue // not every machine has all of these files
 		}
 
+		// mask has the permissions that the file must not have. mode is the argument of chmod in the advice.
 		mask := fs.FileMode(0o077)
 		mode := "600"
 		switch {

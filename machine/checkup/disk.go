@@ -93,7 +93,7 @@ func (f *findings) memory() {
 	}
 	var open []string
 	if b, err := os.ReadFile("/proc/swaps"); err == nil {
-		open = openSwaps(b)
+		open = unencryptedSwaps(b)
 	}
 	if len(open) > 0 {
 		f.Warn("memory", "encrypt it, or use zram: sudo swapoff "+open[0], "swap that may not be encrypted: %s",
@@ -103,9 +103,9 @@ func (f *findings) memory() {
 	}
 }
 
-// openSwaps lists the swap areas of /proc/swaps that are neither in memory nor on a mapped
+// unencryptedSwaps lists the swap areas of /proc/swaps that are neither in memory nor on a mapped
 // device, which is usually encrypted.
-func openSwaps(b []byte) (open []string) {
+func unencryptedSwaps(b []byte) (open []string) {
 	s := bufio.NewScanner(bytes.NewReader(b))
 	s.Scan() // the heading
 	for s.Scan() {

@@ -17,22 +17,27 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Vault looks after the vault, and stores the card on the disks. It returns what the user should know, the most
-// urgent first. Servers may be silent for the time of patience without a warning. With any patience, their silence is
-// a failure only after a week, and only without a paper key. Both results are nil if this machine uses no vault.
+// Vault checks the vault, renews the password if necessary, and stores the card on the disks. It returns what the user
+// should know, the most urgent first. Both results are nil if this machine uses no vault.
+//
+// A server may be silent for the time of patience without a warning. If patience is not 0, silent servers are a failure
+// only after a week, and only without a paper key.
 func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, []machine.Finding) {
 	v := m.VaultClient()
 	if !v.Joined() {
 		return nil, nil
 	}
+
 	f := &vaultFindings{Machine: m, hasPaper: m.Ring.Profile().Has(keyring.MethodPaper)}
 	r, err := v.Check(ctx)
 	if err != nil {
 		f.Fail("vault", err, "")
 		return nil, f.Findings
 	}
+
 	if p := r.Password; p != nil {
 		err = m.RefreshCard(ctx, p.Card, patience)
+		// Silent servers get their own findings below.
 		if errors.As(err, new(*client.Unreachable)) {
 			err = nil
 		}
@@ -42,6 +47,7 @@ func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 	if err != nil {
 		f.Warn("vault", "", "storing the card and the metadata: %v", err)
 	}
+
 	f.servers(r, patience)
 	f.votes(r)
 	if r.Password == nil {
@@ -69,6 +75,7 @@ type vaultFindings struct {
 // SeeFriends ends the advice of a finding, for every place but "coffer friends" itself.
 const SeeFriends = "To see what is wrong: coffer friends"
 
+// numbers has the word for each number of servers.
 var numbers = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
 
 // Protection says who protects the password, and who could guess it. It says only what is also true for all past
@@ -174,8 +181,10 @@ func (f *vaultFindings) passwordServers(r *client.Report, patience time.Duration
 		return !friend.Silent.IsZero() && time.Since(friend.Silent) < patience
 	})
 
+	// spare is the number of servers that may still fail. It is negative if too few work.
 	switch spare := p.Working - p.Needed; {
 	case p.Guesses == protocol.Budget, spare < 0 && waiting:
+		// Either passwordGuesses has reported the failure, or a silent server still has time to return.
 	case spare < 0 && patience > 0 && f.mayBeAway(r):
 		f.Warn("vault", "If this machine is offline or away from home, that is normal. "+SeeFriends,
 			"this machine reaches too few servers to check your password")
@@ -214,26 +223,29 @@ func (f *vaultFindings) mayBeAway(r *client.Report) bool {
 
 // servers reports only what each server says about itself, and whether it answers.
 func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
-	for _, o := range r.Friends {
-		whose := o.Name + "'s server"
-		call := "Call " + o.Name + "."
-		mine := r.IsMember && o.Name == r.Name
+	for _, friend := range r.Friends {
+		whose := friend.Name + "'s server"
+		call := "Call " + friend.Name + "."
+		mine := r.IsMember && friend.Name == r.Name
 		if mine {
 			whose = "your server"
 			call = "Look at it: sudo coffer-vault status"
 		}
-		switch silent, p := time.Since(o.Silent), r.Password; {
-		case !o.Silent.IsZero() && silent < patience:
-		case !o.Silent.IsZero():
+
+		switch silent, p := time.Since(friend.Silent), r.Password; {
+		case !friend.Silent.IsZero() && silent < patience:
+			// It is too early for a warning.
+		case !friend.Silent.IsZero():
 			text := whose + " does not answer"
 			if days := int(silent / (24 * time.Hour)); days > 0 {
 				text = whose + " has been silent for " + human.Count(days, "day")
 			}
-			// Otherwise, the password is older than this server.
+			// A password that needs fewer servers than the threshold is older than this server, so it gets no such
+			// warning.
 			if p != nil && p.Working == p.Needed && p.Needed >= r.Threshold {
 				text += ". Until it is back, no other server may fail"
 			}
-			if o.Address == "" && !mine { // this machine has never reached it
+			if friend.Address == "" && !mine { // this machine has never reached it
 				call += " Does the router there forward TCP port " + protocol.DefaultPort + " to the server?"
 			}
 			moved := "If it has a new address, type the address into: coffer friends join"
@@ -241,20 +253,22 @@ func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 				moved = "Type its new address, or the line of a new server, into: coffer friends join"
 			}
 			f.Warn("vault", call+"\n"+moved, "%s", text)
-		case o.Full:
+		case friend.Full:
 			f.Warn("vault", call, "%s has a full disk", whose)
-		case o.WrongDate:
+		case friend.WrongDate:
 			f.Warn("vault", call, "%s has another date or time than this machine", whose)
-		case o.Unreached && mine:
-			address, _ := protocol.HostPort(o.Address)
+		case friend.Unreached && mine:
+			address, _ := protocol.HostPort(friend.Address)
 			host, port, _ := net.SplitHostPort(address)
 			f.Warn("vault", "In your router, forward TCP port "+port+" to "+host+".",
 				"your friends cannot reach your server")
-		case o.Unreached:
+		case friend.Unreached:
 			f.Warn("vault", call, "the other servers cannot reach %s", whose)
-		case o.Unconnected:
+		case friend.Unconnected:
 			f.Warn("vault", call, "%s is not connected to the others, so it allows only one try an hour", whose)
-		case p != nil && !o.Key && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
+		case p != nil && !friend.Key && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
+			// The server lacks its part of the key, although the password works and no problem with its renewal is
+			// known.
 			f.Warn("vault", "This is normal for a new server: coffer renews your password within a day. "+
 				"If the warning stays:\n"+call, "%s says that it has no part of your password", whose)
 		}
@@ -273,17 +287,19 @@ func (f *vaultFindings) votes(r *client.Report) {
 		f.Warn("vault", "Do you, too? coffer friends remove "+human.ShellWord(o.Name), "%s wants to remove %s", o.By,
 			o.Name)
 	}
-	for _, l := range r.Invitations {
+
+	for _, invitation := range r.Invitations {
 		switch {
-		case l.Users > 1:
-			f.Warn("vault", InviteAgain(r, l.Name), "two people have used your line for %s", l.Name)
-		case !l.Server, l.Name == r.Name:
-		case l.Voted:
-			f.voted(r, l)
+		case invitation.Users > 1:
+			f.Warn("vault", InviteAgain(r, invitation.Name), "two people have used your line for %s", invitation.Name)
+		case !invitation.Server, invitation.Name == r.Name:
+			// A person without a server needs no vote. The switch below covers the invitation of one's own new key.
+		case invitation.Voted:
+			f.voted(r, invitation)
 		default:
-			fix := fmt.Sprintf("Call %s, and ask for the code: coffer friends confirm %s", l.Name,
-				human.ShellWord(l.Name))
-			f.Warn("vault", fix, "%s has a server", l.Name)
+			fix := fmt.Sprintf("Call %s, and ask for the code: coffer friends confirm %s", invitation.Name,
+				human.ShellWord(invitation.Name))
+			f.Warn("vault", fix, "%s has a server", invitation.Name)
 		}
 	}
 
@@ -317,24 +333,28 @@ func InviteAgain(r *client.Report, name string) string {
 }
 
 // voted says why a person is no friend yet, although this friend has voted.
-func (f *vaultFindings) voted(r *client.Report, l client.SentInvitation) {
+func (f *vaultFindings) voted(r *client.Report, invitation client.SentInvitation) {
 	needed := len(r.Friends)/2 + 1
 	switch {
 	case len(r.Friends) == 1:
 		f.OK(Joining, "%s's server takes part when you have voted for a second friend. "+
-			`Invite one with "coffer friends invite NAME"`, l.Name)
-	case len(l.Backers) >= needed:
-		f.OK(Joining, "%s's server takes part when the laptops of %s are on", l.Name, human.And(l.Backers))
+			`Invite one with "coffer friends invite NAME"`, invitation.Name)
+	case len(invitation.Backers) >= needed:
+		f.OK(Joining, "%s's server takes part when the laptops of %s are on", invitation.Name,
+			human.And(invitation.Backers))
 	default:
 		f.OK(Joining, `%s needs %d votes, and has %d. Each friend sends one line with "coffer friends invite %s", `+
-			"and then confirms the code", l.Name, needed, len(l.Backers), human.ShellWord(l.Name))
+			"and then confirms the code", invitation.Name, needed, len(invitation.Backers),
+			human.ShellWord(invitation.Name))
 	}
 }
 
 // Joining is the check of the findings that tell a person how to become a friend. They are neither faults nor results.
 const Joining = "joining"
 
-// candidacy says what a person with a server must do to become a friend.
+// candidacy says what a person with a server must do to become a friend. The person needs the votes of most friends.
+// Each of them first sends an invitation, which users call a line, and then confirms the code that the person reads
+// out.
 func (f *vaultFindings) candidacy(r *client.Report) {
 	c := r.Candidacy
 	votesLacking := len(r.Friends)/2 + 1 - len(c.Backers)
@@ -360,6 +380,7 @@ func (f *vaultFindings) candidacy(r *client.Report) {
 		f.OK(Joining, "your server is ready. %s", readOut)
 	}
 
+	// If the votes of all inviters would not be enough, the person needs invitations from other friends.
 	var others []string
 	for _, o := range r.Friends {
 		switch {
