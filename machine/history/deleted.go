@@ -49,9 +49,13 @@ func (h *History) deletedGaps(ctx context.Context, parts []Part, o RestoreOption
 	return gaps
 }
 
-// deletedFrom compares a folder with its earlier states, the fullest first, until it finds deleted files.
+// deletedFrom compares the folder of p with its earlier states, until it finds deleted files. It returns a gap for
+// these files, and for earlier backups that it cannot read. wrote says whether the restore has changed anything.
 func (h *History) deletedFrom(ctx context.Context, p Part, o RestoreOptions, wrote bool) []report.Gap {
 	states, gaps := h.statesSince(ctx, p, h.now().Add(-recently))
+
+	// The fullest recent state is suspect if half of its entries are gone. If the restore has changed nothing, a single
+	// missing entry is enough.
 	var suspects []Version
 	if len(states) > 0 {
 		had := states[0].Entry.Count
@@ -60,6 +64,8 @@ func (h *History) deletedFrom(ctx context.Context, p Part, o RestoreOptions, wro
 			suspects = append(suspects, states[0])
 		}
 	}
+
+	// The whole folder was deleted later, so the restored backup may have seen a part of that deletion.
 	if p.chosen.Deleted {
 		lastHour, more := h.statesSince(ctx, p, p.Backup.Order().Add(-deletionTime))
 		suspects = append(suspects, lastHour...)
@@ -87,6 +93,7 @@ func (h *History) now() time.Time {
 // statesSince returns the states that the folder of p had between a time and its backup, the fullest first. They
 // include the last backup before that time. An earlier backup that cannot be read is a gap.
 func (h *History) statesSince(ctx context.Context, p Part, since time.Time) (states []Version, gaps []report.Gap) {
+	// replaced is the time at which the next backup replaced the state in b.
 	replaced := p.Backup.Order()
 	for _, b := range slices.Backward(h.backups()) {
 		if replaced.Before(since) {
@@ -141,6 +148,7 @@ func (h *History) countDeleted(ctx context.Context, old Version, p Part) (files 
 	return files, nil
 }
 
+// deletedGap says that a number of files in old were deleted before the backup of p, and how to get them back.
 func (h *History) deletedGap(old Version, p Part, o RestoreOptions, files int) report.Gap {
 	owner := "it"
 	if p.Path != o.Path {

@@ -14,8 +14,9 @@ type InUse struct {
 	File    string `json:"file"` // name of one such file
 }
 
-// inUse finds the programs that have a file open in the folder keptIn. If keptIn is "", it looks for deleted files at
-// or below path. It needs the /proc of Linux.
+// inUse finds the programs that still have a replaced file open, and names each program once. The restore has moved
+// such files to the folder keptIn. If keptIn is "", it has deleted them at or below path. inUse needs the /proc of
+// Linux.
 func inUse(keptIn, path string) (all []InUse) {
 	top, err := filepath.EvalSymlinks(cmp.Or(keptIn, path))
 	if err != nil {

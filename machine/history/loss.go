@@ -16,7 +16,9 @@ import (
 	"coffer/internal/human"
 )
 
-// lossOf is the loss of one source, as the backups at all targets show it.
+// lossOf is the loss of one source, as the backups at all targets show it. A loss means that many files were deleted,
+// have become unreadable (garbled), or are absent. The backups of the loss are those from its time From until before
+// its time To. See "Losses" in backup/FORMAT.md.
 type lossOf struct {
 	loss.Notice
 	present choose.Backup   // of the source, at a target that answers
@@ -45,6 +47,7 @@ func (h *History) lastLosses(path string) (all []lossOf) {
 	return all
 }
 
+// reachable returns the backups at targets that answer.
 func reachable(backups []choose.Backup) []choose.Backup {
 	return slices.DeleteFunc(slices.Clone(backups), func(b choose.Backup) bool { return b.Offline != "" })
 }
@@ -57,14 +60,17 @@ func (l lossOf) inside(path string) string {
 	return "/"
 }
 
+// side returns s as one side of a comparison in package loss.
 func (h *History) side(s *snapshot.Snapshot) loss.Side { return h.Repository(s).Side(s) }
 
-// findLost returns the files of l that now lacks. The gaps say why there may be more.
+// findLost returns the files of l that the backup now lacks. The gaps say why there may be more.
 func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.Found, []report.Gap, error) {
 	q := loss.Query{Loss: l.Loss, Now: now}
 	for _, b := range reachable(l.backups) {
 		q.Backups = append(q.Backups, h.side(b.Snapshot))
 	}
+
+	// A file that has moved to another source is not lost.
 	for _, b := range choose.Present(reachable(h.backups()), time.Time{}) {
 		if b.Source != l.Source && l.present.Lists(b.Source) && !b.Single {
 			q.Elsewhere = append(q.Elsewhere, h.side(b.Snapshot))
@@ -72,6 +78,7 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 	}
 
 	m := h.Target.Machine
+	// Files that the settings leave out are not lost either. The settings apply only to the backups of this machine.
 	for _, f := range m.Settings.Folders {
 		if f.Name == l.Source && h.from.Host == "" {
 			o := m.BackupOptions(f, m.File)
@@ -111,6 +118,7 @@ func (h *History) newerOffline(ctx context.Context, l lossOf, q loss.Query, foun
 		return nil
 	}
 
+	// Repeat the query with the offline backups. If the cache cannot answer, they may have anything.
 	everywhere, err := loss.Find(ctx, q)
 	if err != nil {
 		return []report.Gap{l.newerGap(last)}
@@ -151,10 +159,13 @@ func (h *History) hiddenByDamage(l lossOf, found loss.Found) []report.Gap {
 
 // unreachable returns a gap if backups of the loss are not here, and may have files that found lacks.
 func (l lossOf) unreachable(found loss.Found, now loss.Side) []report.Gap {
+	// These backups of the loss are offline, and no target that answers has the same files.
 	lacking := slices.DeleteFunc(slices.Clone(l.backups), func(b choose.Backup) bool {
 		ofLoss := !b.Order().Before(l.From) && b.Order().Before(l.To)
 		return !ofLoss || b.Offline == "" || l.hasTwin(b)
 	})
+
+	// A backup from the end of the loss or later should lack as many files as the loss has recorded.
 	fewer := int64(len(found.Lost)) < l.Files && !now.Order().Before(l.To)
 
 	// The backups that are here may have all files, but in older versions.
@@ -204,7 +215,8 @@ func (h *History) lossGaps(ctx context.Context, parts []Part, o RestoreOptions) 
 	}
 
 	for _, l := range h.lastLosses(o.Path) {
-		// A file that a backup has was not deleted, so only a loss of another kind can concern it.
+		// If the restore is of a single file, the backup has it, so it was not deleted. It can still be part of a loss
+		// if it is empty, or if the loss has garbled or absent files.
 		concerned := parts[0].Entry.Dir() || l.Garbled || l.Absent || parts[0].Entry.Size == 0
 		now := l.backupFor(parts, o.At)
 		if !l.Open() || !concerned || now == nil {
@@ -243,6 +255,7 @@ func (l lossOf) backupFor(parts []Part, until time.Time) *snapshot.Snapshot {
 		return nil
 	}
 
+	// A later complete backup of a source around this one shows the removal, because it no longer lists this source.
 	own := present[0]
 	showsRemoval := func(p Part) bool {
 		around := choose.Within(p.chosen.Backup.Covers(), own.Covers())
@@ -259,6 +272,7 @@ func (h *History) lossGap(n loss.Notice, o RestoreOptions) report.Gap {
 	g := n.Gap()
 	m := h.Target.Machine
 	listed := slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == n.Source })
+	// The usual hint is right for a restore in place of one of this machine's folders.
 	if o.To == "" && h.from.Host == "" && m.Visit == nil && listed {
 		return g
 	}

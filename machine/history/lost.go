@@ -120,6 +120,7 @@ func (h *History) addInherited(l *lossOf) loss.Side {
 			continue
 		}
 		l.Include(b.Order())
+		// The present backup is still that of the earlier machine, so all its files count as missing here.
 		if b.Snapshot == now.Snapshot {
 			return now.Empty()
 		}
@@ -127,7 +128,8 @@ func (h *History) addInherited(l *lossOf) loss.Side {
 	return now
 }
 
-// planLost returns the restores for one loss. It adds what the user must know about them to done.
+// planLost returns the restores for one loss. It finds the lost files below o.Path, and selects those that the disk
+// still lacks. It adds what the user must know to done. The backup now is the result of [History.addInherited].
 func (h *History) planLost(
 	ctx context.Context, l lossOf, now loss.Side, o RestoreOptions, done *Recovered,
 ) ([]lostPart, error) {
@@ -140,6 +142,8 @@ func (h *History) planLost(
 	if len(gaps) == 0 && l.present.Order().Before(l.To) && int64(len(found.Lost)) < l.Files {
 		gaps = append(gaps, l.offlineGap(l.backups[len(l.backups)-1].Offline))
 	}
+
+	// A loss that does not concern the path of the user is not reported.
 	found = found.Below(l.inside(o.Path))
 	if len(found.Lost)+len(found.Along)+len(gaps) == 0 && o.Path != "" {
 		return nil, nil
@@ -170,12 +174,15 @@ func (h *History) planLost(
 				"\nTo keep them: coffer backup --accept",
 		})
 	}
+
+	// After ransomware, or on a new machine, the user may also want the earlier versions of files that look intact.
 	if found.Edited > 0 && (l.Garbled || l.Absent) && dest.inside == "/" {
 		good := found.LastGood.Snapshot
 		done.Others = append(done.Others,
 			Others{Files: found.Edited, Since: good.Time, Command: h.command(o, folder, good)})
 	}
 
+	// Encrypted files may have replaced the lost ones under other names. Select only those that the disk still has.
 	noise := slices.DeleteFunc(found.Noise, func(f loss.File) bool { return !hasNoise(dest.of(f.Path)) })
 	var parts []lostPart
 	for _, s := range loss.Select(files, noise) {
@@ -200,6 +207,7 @@ func (l lossOf) destination(o RestoreOptions, found loss.Found) (destination, er
 		return destination{inside: "/", dir: top}, nil
 	}
 
+	// If the path is itself a lost file, it goes directly into o.To. A folder keeps its name below o.To.
 	inside := l.inside(o.Path)
 	if slices.ContainsFunc(slices.Concat(found.Lost, found.Along), func(f loss.File) bool { return f.Path == inside }) {
 		return destination{inside: path.Dir(inside), dir: o.To}, nil
@@ -221,8 +229,9 @@ func (d destination) of(name string) string {
 	return filepath.Join(d.dir, name)
 }
 
-// missing returns those of files that are not on the disk, or only empty or garbled. The disk may be ahead of the last
-// backup. older are the absent files that the disk has in an older version.
+// missing returns those of files that are not on the disk, or only empty or garbled. It looks at the disk, which may be
+// ahead of the last backup. older are the files of kind [loss.Absent] that the disk has in an older version. With
+// ransomware, each file that now looks encrypted counts as garbled, unless its backup looks so, too.
 func (d destination) missing(
 	files []loss.File, ransomware bool,
 ) (missing, older []loss.File, failed []report.FileError) {

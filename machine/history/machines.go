@@ -12,6 +12,7 @@ import (
 // The backups of a machine include those of the machines that it replaced. A replaced machine is listed only if it has
 // made new backups since.
 func (h *History) Machines() (found []*History) {
+	// The newest backup that belongs to no machine yet is the last backup of the next machine.
 	all := h.Backups
 	for _, last := range slices.Backward(all) {
 		if slices.ContainsFunc(found, func(h *History) bool { return slices.Contains(h.Backups, last) }) {
@@ -36,6 +37,7 @@ func (h *History) Machines() (found []*History) {
 		return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time))
 	})
 
+	// If several machines have one host name, only this machine keeps the short name.
 	own := h.Own()
 	for _, h := range found {
 		h.Name = h.Host

@@ -13,7 +13,7 @@ import (
 	"coffer/upstream"
 )
 
-// remember fills the gaps in found: it reads the backups at targets that did not answer from the cache of this machine.
+// remember completes found and errs: for each target that did not answer, it reads the backups from the cache.
 func remember(ctx context.Context, targets []*machine.Target, f From, found []*History, errs []error) {
 	for i, t := range targets {
 		silent := errors.Is(errs[i], upstream.ErrUnavailable) || errors.Is(errs[i], context.DeadlineExceeded)

@@ -114,29 +114,31 @@ type search struct {
 type hit struct {
 	Found
 	// Number of backups that have the path as their top folder, at the target with the most.
-	asTop   int
-	counted map[versionKey]*series         // which series has counted a version; the others repeat it
-	lastIn  map[*series]*snapshot.Snapshot // the last backup with the path
+	asTop     int
+	countedBy map[versionKey]*series         // which series has counted a version; the others repeat it
+	lastIn    map[*series]*snapshot.Snapshot // the last backup with the path
 }
 
+// versionKey identifies a version of a file across targets and keys.
 type versionKey struct{ size, modified int64 }
 
+// hit returns the hit for path, and creates it if necessary.
 func (x *search) hit(path string) *hit {
 	if x.hits[path] == nil {
 		x.hits[path] = &hit{
-			Found:   Found{Path: path},
-			counted: make(map[versionKey]*series),
-			lastIn:  make(map[*series]*snapshot.Snapshot),
+			Found:     Found{Path: path},
+			countedBy: make(map[versionKey]*series),
+			lastIn:    make(map[*series]*snapshot.Snapshot),
 		}
 	}
 	return x.hits[path]
 }
 
-// read searches backups, which are the last ones of a series.
+// read searches backups, which are the last ones of a series, and adds the matching paths to x.hits.
 func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snapshot) error {
 	last := backups[len(backups)-1]
 
-	// No backup contains the name of its top folder.
+	// No backup contains the name of its top folder, so that name is compared here.
 	top := one.history.Top(last)
 	if !last.Single && x.match(filepath.Base(top)) {
 		hit := x.hit(top)
@@ -149,14 +151,16 @@ func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 		hit := x.hit(filepath.Join(one.history.Top(s), c.Path))
 		switch {
 		case c.New != nil && !c.New.Missing:
+			// s has a new version. The path counts as present up to the last backup, unless a later change removes it.
 			hit.lastIn[one] = last
 			key := versionKey{size: c.New.Size, modified: c.New.ModTime.UnixNano()}
-			if cmp.Or(hit.counted[key], one) == one {
-				hit.counted[key] = one
+			if cmp.Or(hit.countedBy[key], one) == one {
+				hit.countedBy[key] = one
 				hit.Versions++
 				hit.saw(s.Time, c.New.Dir())
 			}
 		case c.New == nil && !c.Old.Missing:
+			// s lacks the path, so the backup before s is the last one with it.
 			hit.lastIn[one] = backups[slices.Index(backups, s)-1]
 		}
 	})
@@ -172,6 +176,7 @@ func (h *hit) saw(at time.Time, dir bool) {
 
 // deletion returns the time of the first backup that shows that the path was deleted, or the zero time.
 func (h *hit) deletion(all []*series) time.Time {
+	// Find the last backup with the path, in any series.
 	var seen *snapshot.Snapshot
 	var seenIn *series
 	for one, s := range h.lastIn {
@@ -184,6 +189,7 @@ func (h *hit) deletion(all []*series) time.Time {
 		return time.Time{}
 	}
 
+	// Each later backup of the same source lacks the path. Find the first one.
 	var first *snapshot.Snapshot
 	for _, one := range all {
 		// A checkpoint in another repository may not have reached the path.
