@@ -70,16 +70,21 @@ func Measure(ctx context.Context, f config.Folder) (int64, error) {
 // WithApps returns the settings that u lacks to back up a folder and everything that its apps store. A dump replaces a
 // folder that only contains a database server. notes say what the further settings do, and what cannot be saved.
 func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []config.Folder, notes machine.Findings) {
-	whole := func(f config.Folder) string {
+	// absPath returns the path of f with "~" expanded.
+	absPath := func(f config.Folder) string {
 		path, _ := config.Expand("/", f.Path)
 		return path
 	}
+
 	all = []config.Folder{folder}
-	volumes, servers, err := apps.In(ctx, u, whole(folder))
-	if files, _ := filepath.Glob(filepath.Join(whole(folder), "*compose.y*ml")); err != nil && len(files) > 0 {
+	volumes, servers, err := apps.In(ctx, u, absPath(folder))
+
+	// Docker's silence is worth a warning only if the folder has a Compose file.
+	if files, _ := filepath.Glob(filepath.Join(absPath(folder), "*compose.y*ml")); err != nil && len(files) > 0 {
 		notes.Warn("apps", "", "This Docker project may store files elsewhere, but Docker does not answer: %v", err)
 	}
 
+	// Each server whose dump works in a trial gets a dump. Without any schedule in the settings, it is saved at night.
 	for _, s := range servers {
 		dump := s.Dump()
 		err := s.Err
@@ -87,7 +92,7 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 		if len(folder.Schedule)+len(u.Schedule) == 0 {
 			dump.Schedule = []string{"03:00"}
 		}
-		if _, missing := os.Lstat(dump.Path); missing == nil {
+		if _, statErr := os.Lstat(dump.Path); statErr == nil {
 			err = fmt.Errorf("a file has its name, %s", dump.Path)
 		}
 
@@ -105,11 +110,12 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 		notes.OK("apps", "%s, so coffer saves a dump", what)
 		notes[len(notes)-1].Fix = fmt.Sprintf("Tried it: %s in %s. To save one now: coffer backup %s",
 			human.Size(size), took.Round(time.Second), human.ShellWord(dump.Path))
+
 		isServer := func(p string) bool {
 			rel, _ := config.Within(p, s.Dir)
 			return rel == "."
 		}
-		all = append(slices.DeleteFunc(all, func(f config.Folder) bool { return isServer(whole(f)) }), dump)
+		all = append(slices.DeleteFunc(all, func(f config.Folder) bool { return isServer(absPath(f)) }), dump)
 		volumes = slices.DeleteFunc(volumes, func(v apps.Volume) bool { return isServer(v.Path) })
 	}
 
@@ -122,6 +128,6 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 	}
 
 	return slices.DeleteFunc(all, func(f config.Folder) bool {
-		return slices.ContainsFunc(u.Folders, func(known config.Folder) bool { return known.Path == whole(f) })
+		return slices.ContainsFunc(u.Folders, func(known config.Folder) bool { return known.Path == absPath(f) })
 	}), notes
 }

@@ -117,7 +117,8 @@ func (p *searchedTarget) connect(ctx context.Context, file string, hurry bool) e
 	return err
 }
 
-// unlock finds the id of p, and what p says about older and newer keys.
+// unlock opens p with r.keys, and sets p.id. r.keys also gets the older keys that p reveals. If p says that the key
+// was replaced, r.newer gets the latest such notice.
 func (r *Recovery) unlock(ctx context.Context, p *searchedTarget) error {
 	id, keys, err := keyring.Open(ctx, p.backend, r.keys...)
 	if err != nil {
@@ -236,6 +237,7 @@ func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps
 		case !errors.Is(p.err, seal.ErrKey):
 			gaps = append(gaps, unread(p.Name, p.err, r.HowToOpen(p.Target)))
 		case p.profile.Host == last.Host && p.profile.Created.After(m.Ring.Profile().Created):
+			// The keys do not open it, and its profile shows a later key of the same host.
 			text := fmt.Sprintf("%q has backups of %q with a newer key, which was made %s.", p.Name, last.Host,
 				human.When(p.profile.Created, time.Now()))
 			gaps = append(gaps, report.Gap{Kind: "replaced key", Text: text, Hint: useNewKey})

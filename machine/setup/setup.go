@@ -35,6 +35,7 @@ func Create(
 			return nil, fmt.Errorf("%s: %w", t.Name, err)
 		}
 	}
+
 	p := keyring.NewProfile(key.Repository(m.Targets()[0].State().ID), m.Settings.Host, time.Now(), ways...)
 	if err := m.Ring.Begin(p, key); err != nil {
 		return nil, err
@@ -65,7 +66,8 @@ func TryTarget(ctx context.Context, t config.Target, key seal.Key) error {
 		return tryFolder(t.Dir())
 	}
 
-	// The test of a bucket's access key has written there already.
+	// Test that the server accepts a write. A bucket with an access key needs no test, because the test of that key has
+	// written there already.
 	if t.URL != "" && t.AccessKeyFile == "" {
 		if err := machine.TryAccessKeys(ctx, t, "", ""); err != nil {
 			return err

@@ -72,14 +72,19 @@ func folderTarget(path string) (config.Target, error) {
 	if name == targetFolder {
 		name = filepath.Base(filepath.Dir(path))
 	}
-	d, away := disk.At(path)
-	isTopOfDisk := away == nil && path == d.Path
+
+	// New backups get their own folder at the top of a disk, and in a folder with other files.
+	d, diskErr := disk.At(path)
+	isTopOfDisk := diskErr == nil && path == d.Path
 	if !machine.HasBackups(path) && (len(entries) > 0 || isTopOfDisk) {
 		path = filepath.Join(path, targetFolder)
 	}
 
 	t := config.Target{Name: targetName(name), Path: path}
-	if away == nil && d.External { // the disk may be mounted elsewhere next time
+
+	// An external disk may be mounted elsewhere next time. So the settings have its UUID, and a path relative to its
+	// top.
+	if diskErr == nil && d.External {
 		t.Disk = d.UUID
 		t.Path, err = filepath.Rel(d.Path, path)
 		if err != nil {
@@ -92,7 +97,8 @@ func folderTarget(path string) (config.Target, error) {
 	return t, nil
 }
 
-// targetName keeps the characters that a name may have.
+// targetName converts s to a valid name for a target. It replaces forbidden characters with "-", and removes leading
+// punctuation. An empty result becomes "backups".
 func targetName(s string) string {
 	s = strings.TrimLeft(strings.Map(func(r rune) rune {
 		if r == '/' || r < ' ' || strings.ContainsRune(`'"\:*?`, r) {
@@ -110,6 +116,7 @@ func targetName(s string) string {
 func similar(path string) string {
 	dir, name := filepath.Split(path)
 	dir = filepath.Clean(dir)
+	// The mistake may be in a folder above.
 	if !disk.Exists(dir) {
 		if dir == "/" {
 			return ""
@@ -122,8 +129,11 @@ func similar(path string) string {
 			return at
 		}
 	}
+
 	entries, _ := os.ReadDir(dir)
-	for n := range min(3, len(name)) { // at most two typing mistakes
+
+	// Try zero, one and two mistakes, so that the closest name wins. Case does not count.
+	for n := range min(3, len(name)) {
 		for _, e := range entries {
 			if e.IsDir() && alike([]rune(strings.ToLower(name)), []rune(strings.ToLower(e.Name())), n) {
 				return filepath.Join(dir, e.Name())
