@@ -30,6 +30,7 @@ func (h HeirPage) Handwritten() []string {
 	return slices.DeleteFunc(all, func(word string) bool { return latin(word) != blank })
 }
 
+// blank is the line on which the owner writes a word by hand.
 const blank = "______________"
 
 // latin converts text for the standard fonts of PDF. A word that they cannot print becomes a blank.
@@ -151,6 +152,7 @@ func (p heirWriter) step(n int, format string, args ...any) {
 // numbers draws the nine numbers in three rows.
 func (p heirWriter) numbers(s keyring.HeirSheet) {
 	for i := range keyring.SheetNumbers {
+		// A row begins with some space, and its third number ends the line.
 		lineBreaks := 0
 		switch i % 3 {
 		case 0:

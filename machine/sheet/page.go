@@ -93,6 +93,7 @@ func printedTargets(targets []config.Target) (all []PrintedTarget) {
 	return all
 }
 
+// digest returns a short hash of parts, in hex.
 func digest(parts ...string) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q", parts))
 	return hex.EncodeToString(sum[:16])

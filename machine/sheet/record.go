@@ -151,6 +151,8 @@ func Findings(m *machine.Machine) (f machine.Findings) {
 	}
 
 	r := Stale(printed, Now(m))
+
+	// The page of the key comes first, unless the card itself is missing on paper.
 	reason := cmp.Or(r.Key, r.Card)
 	if r.Card == NewCard {
 		reason = NewCard
@@ -173,6 +175,7 @@ func NoteAnswers(m *machine.Machine) error {
 		return nil
 	}
 
+	// Round(0) removes the monotonic clock reading, which a stored time lacks.
 	now := time.Now().Round(0)
 	return change(m.Settings.StateDir, func(p *Printed) {
 		answers := func(s client.CardServer) bool {

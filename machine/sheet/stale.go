@@ -103,6 +103,7 @@ func staleCard(printed Page, now Present) Reason {
 		return reason
 	}
 
+	// named counts the present servers that the page names. The page must name two of them, if there are that many.
 	named := 0
 	hasOtherAddress := false
 	for _, s := range now.Card.Servers {
