@@ -83,6 +83,7 @@ func (d *dir) Names() ([]string, error) {
 	return names, nil
 }
 
+// Stat describes an object or a folder in d. The empty name means d itself.
 func (d *dir) Stat(name string, e *tree.Entry) error {
 	if o, ok := d.files[name]; ok {
 		return file{info: o}.Stat(e)

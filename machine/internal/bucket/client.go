@@ -32,7 +32,8 @@ type client struct {
 	exists    bool
 }
 
-// connect returns a client with the first access key that may read the bucket, or with write, also change it.
+// connect returns a client with the first access key that the endpoint accepts for the bucket. If write is set, it
+// skips the keys that may only read.
 func connect(ctx context.Context, settings config.S3, bucket string, write bool) (*client, error) {
 	address, err := url.Parse(settings.URL())
 	if err != nil {

@@ -64,7 +64,7 @@ func isGap(err error) bool {
 		errors.Is(err, report.ErrNotExist)
 }
 
-// restore writes the object of one file, unless the bucket has it.
+// restore writes the object of one file, unless the bucket has it and it is not lost.
 func (c *client) restore(
 	ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, file string, e snapshot.Entry,
 ) (written bool, err error) {
