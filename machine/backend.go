@@ -30,7 +30,7 @@ func UseAccessKeys(ctx context.Context, file string, t *config.Target, access, s
 // SaveAccessKeys writes the access key of a bucket to files next to the settings in file. The service needs the files,
 // because it does not see the environment variables of a terminal.
 func SaveAccessKeys(file string, t *config.Target, access, secret string) error {
-	// The name of t may still change, and another target may have it.
+	// The files are named after the address, because the name of t may still change, and another target may have it.
 	at, _ := t.Location()
 	sum := sha256.Sum256([]byte(t.URL))
 	name := filepath.Join(SecretsFolder, fmt.Sprintf("%s-%x", filepath.Base(at.Bucket), sum[:4]))
@@ -88,6 +88,8 @@ func Probe(ctx context.Context, b upstream.Backend) (skew time.Duration, err err
 	if _, err := b.Put(ctx, name, bytes.NewReader(body), int64(len(body)), upstream.PutOptions{}); err != nil {
 		return 0, fmt.Errorf("writing: %w", err)
 	}
+
+	// The backend has set the time of the object during the request. The middle of the request is the best estimate.
 	written := began.Add(time.Since(began) / 2)
 	content, info, err := b.Get(ctx, name, 0, -1)
 	if err == nil {
@@ -102,6 +104,8 @@ func Probe(ctx context.Context, b upstream.Backend) (skew time.Duration, err err
 	if err != nil {
 		err = fmt.Errorf("reading: %w", err)
 	}
+
+	// The object is deleted even if it could not be read.
 	if e := b.Delete(ctx, name); e != nil {
 		err = errors.Join(err, fmt.Errorf("deleting: %w", e))
 	}

@@ -49,8 +49,8 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err 
 		id = seal.NewID()
 		err = keyring.SaveTarget(ctx, b, id, upstream.PutOptions{IfAbsent: true})
 		if errors.Is(err, upstream.ErrExists) {
-			// Another machine was faster.
-			if there, damaged := keyring.LoadTarget(ctx, b); damaged == nil {
+			// Another machine was faster, so its id counts if the file is readable.
+			if there, loadErr := keyring.LoadTarget(ctx, b); loadErr == nil {
 				id = there
 			}
 			err = nil
@@ -60,22 +60,27 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err 
 		return id, err
 	}
 
+	// Each target gets a random id, so two targets with one id are copies of each other.
 	for _, other := range t.Machine.targets {
 		if other.Name != t.Name && other.State().ID == id {
 			return id, fmt.Errorf("%w %q", ErrCopy, other.Name)
 		}
 	}
-	if t.State().ID != id { // a removed target may have had the same name
+
+	// The state folder may be left from a removed target with the same name.
+	if t.State().ID != id {
 		if err := os.RemoveAll(t.StateDir()); err != nil {
 			return id, err
 		}
 	}
+
 	t.explain(ctx)
 	return id, t.Remember(id)
 }
 
 // AddTarget creates a target with the key of this machine, and adds it to the settings.
 func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
+	// The target gets its defaults and absolute paths from a copy of the settings. The file changes only at the end.
 	next := *m.Settings
 	next.Targets = append(slices.Clone(m.Settings.Targets), c)
 	whole, err := next.Completed(filepath.Dir(m.File))
@@ -86,6 +91,7 @@ func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
 	if err != nil {
 		return err
 	}
+
 	if err := m.apart(&t.Target); err != nil {
 		return err
 	}
@@ -115,8 +121,8 @@ func (m *Machine) apart(c *config.Target) error {
 	return nil
 }
 
-// Off removes the key and the state of the targets from this machine. It renames the settings file.
-// The backups stay.
+// Off removes the key, the state of the targets, the ID of the history and the secrets of the S3 endpoint from this
+// machine. It adds ".off" to the name of the settings file, and a number if that name is taken. The backups stay.
 func (m *Machine) Off() error {
 	if err := m.Ring.Forget(); err != nil {
 		return err
@@ -130,6 +136,7 @@ func (m *Machine) Off() error {
 			return err
 		}
 	}
+
 	settings := m.File + ".off"
 	for n := 2; disk.Exists(settings); n++ {
 		settings = fmt.Sprintf("%s.off%d", m.File, n)

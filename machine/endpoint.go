@@ -116,6 +116,8 @@ func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) 
 	}
 	defer e.busy.Release(1)
 
+	// Each round reads the claims, and takes one step towards a claim of this process that the target has stored. The
+	// limit ends the loop at a target that keeps losing the claim.
 	for range 10 {
 		c, err := e.readClaims(ctx)
 		if err != nil {
@@ -124,23 +126,30 @@ func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) 
 
 		switch k := &c.known; {
 		case k.moved() && (k.foreign() || c.stored == k.claim):
+			// If this machine has made the claim of the move, a later case first stores it at the target.
 			return 0, 0, fmt.Errorf("%s: %w", e.target.Name, ErrMoved)
 		case k.foreign() && (e.file != "" || k.Machine != k.Self):
+			// The claim is from another machine, or from a clone that has taken over after this process.
 			return 0, 0, c.other()
 		case c.stored != k.claim && k.Number > 0:
+			// The target lacks the newest claim.
 			err = c.put(ctx)
 		case k.ID != e.id:
+			// This process has no claim yet, so it takes over. Only the destination of a move accepts copies.
 			if e.from == none {
 				if err := c.refuseCopy(ctx); err != nil {
 					return 0, 0, err
 				}
 			}
+
+			// No earlier process can still write, so there is no need for the pause below.
 			if k.Number == 0 || k.Ended {
 				k.LockScope = e.lockScope
 			}
 			e.file = c.file
 			err = c.take(ctx, claim{ID: e.id, From: e.from})
 		case k.LockScope != e.lockScope:
+			// The claim is stored, but the process before may still write.
 			select {
 			case <-time.After(endpointPause):
 			case <-ctx.Done():
@@ -198,8 +207,10 @@ func (t *Target) UseEndpoint(ctx context.Context, move bool) error {
 	return c.other()
 }
 
+// foreign reports whether the newest claim was made elsewhere: by another machine, or by a clone of this one.
 func (k *knownClaim) foreign() bool { return k.Number > 0 && k.First == 0 }
 
+// moved reports whether the claim says that the objects are at another location now.
 func (c claim) moved() bool { return c.Moved != ObjectLocation{} }
 
 // claims are the claim at a target and the claim that this machine knows.
@@ -238,13 +249,16 @@ func (t *Target) readClaimsOf(ctx context.Context, keys *seal.Keys) (*claims, er
 	if err := c.get(ctx); err != nil {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}
+
 	raw, err := os.ReadFile(c.file)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
+	// Without a readable file, this machine knows no claim, and needs a new ID.
 	if json.Unmarshal(raw, &c.known) != nil {
 		c.known = knownClaim{Self: rand.Text()}
 	}
+
 	if c.stored.Number < c.known.Number || c.stored == c.known.claim {
 		return c, nil
 	}
@@ -252,6 +266,8 @@ func (t *Target) readClaimsOf(ctx context.Context, keys *seal.Keys) (*claims, er
 	return c, c.keep()
 }
 
+// get reads the claim at the target into c.stored, and sets c.unchanged. A claim that is missing, damaged or forged is
+// no error, and leaves c.stored zero.
 func (c *claims) get(ctx context.Context) error {
 	body, info, err := c.target.backend.Get(ctx, c.name, 0, 4096)
 	c.unchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist)
@@ -262,9 +278,11 @@ func (c *claims) get(ctx context.Context) error {
 		return err
 	}
 	defer body.Close()
+
 	c.unchanged.IfMatch = info.ETag
 	sealed, err := io.ReadAll(body)
 	plain, forged := c.keys.Open(c.name, sealed)
+	// If the read has failed, its error counts. Otherwise, err is nil, and the claim is ignored.
 	if forged != nil {
 		return err
 	}
@@ -304,11 +322,13 @@ func (c *claims) put(ctx context.Context) error {
 	return err
 }
 
+// keep writes the known claim to the state folder.
 func (c *claims) keep() error {
 	raw, _ := json.Marshal(c.known) // never fails for this type
 	return durable.WriteFile(c.file, raw, 0o600)
 }
 
+// other returns [ErrOtherEndpoint], with the host that has the claim.
 func (c *claims) other() error {
 	return fmt.Errorf("%s: %w: %q", c.target.Name, ErrOtherEndpoint, c.known.Host)
 }

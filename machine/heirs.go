@@ -23,6 +23,7 @@ import (
 // HeirsDisks returns the disks that are plugged in and that every computer can read. If there is none, the error says
 // why.
 func (m *Machine) HeirsDisks() (all []*Target, err error) {
+	// This error remains if no target is a disk or a folder.
 	err = errhint.With(errors.New("the sheets need a disk. Your backups are only in a bucket or on a server"),
 		"These are deleted when nobody pays for them any more. Add a disk: coffer target add FOLDER")
 	var away error
@@ -75,6 +76,7 @@ func (m *Machine) HeirsFindings() []Finding {
 	p := m.Ring.Profile()
 	disks := 0
 	for _, t := range m.Targets() {
+		// Heirs need a disk that every computer can read. A disk that is not connected is assumed to be readable.
 		usable := t.URL == "" && (!t.Answers() || !disk.Exists(t.Dir()) || disk.Unportable(t.Dir()) == "")
 		switch current := t.State().Sheets == Sheets(p); {
 		case !current && p.Heirs().Kit == nil:
@@ -97,25 +99,31 @@ func (m *Machine) HeirsFindings() []Finding {
 	return f
 }
 
-// HeirsReminders says whether the owner must print new sheets, or ask the heirs about theirs.
+// HeirsReminders returns up to two warnings about the sheets of the heirs. The owner must print new sheets if the
+// present key has none. Once a year, the owner must ask each heir whether the sheet is still there.
 func (m *Machine) HeirsReminders(now time.Time) []Finding {
 	f := Findings{}
-	way := m.Ring.Profile().Heirs()
+	sheets := m.Ring.Profile().Heirs()
 	names := m.Settings.Heirs.Names()
-	if way.Kind == "" && len(names) > 0 {
+
+	// The settings name heirs, but the present key has never had sheets. So their sheets belong to an older key.
+	if sheets.Kind == "" && len(names) > 0 {
 		f.Warn("old sheets", "Print new ones: coffer heirs replace", "the sheets of %s open only older backups",
 			human.And(names))
 	}
 
-	// All three are due on the anniversary of the sheets, so there is one reminder a year.
-	day := way.Since.AddDate(now.Year()-way.Since.Year(), 0, 0)
-	if day.After(now) {
-		day = day.AddDate(-1, 0, 0)
+	// Find the last anniversary of the sheets. All heirs are due on that day, so there is one reminder a year.
+	anniversary := sheets.Since.AddDate(now.Year()-sheets.Since.Year(), 0, 0)
+	if anniversary.After(now) {
+		anniversary = anniversary.AddDate(-1, 0, 0)
 	}
 
+	// Nobody is due if the sheets were removed (Kit is nil), or are less than a year old. An answer from the three
+	// months before the anniversary counts, so that the owner need not call a person again who has just answered.
 	var due []string
-	for i, asked := range m.HeirsAsked() {
-		if way.Kit != nil && day.After(way.Since) && i < len(names) && asked.Before(day.AddDate(0, -3, 0)) {
+	for i, lastAsked := range m.HeirsAsked() {
+		if sheets.Kit != nil && anniversary.After(sheets.Since) && i < len(names) &&
+			lastAsked.Before(anniversary.AddDate(0, -3, 0)) {
 			due = append(due, names[i])
 		}
 	}
@@ -128,6 +136,7 @@ func (m *Machine) HeirsReminders(now time.Time) []Finding {
 // askedFile is in the state folder, and contains an askedHeirs.
 const askedFile = "heirs.json"
 
+// askedHeirs records when each heir has last confirmed the sheet. The times count only for the sheets that it names.
 type askedHeirs struct {
 	Sheets string                   `json:"sheets"` // see Sheets
 	Asked  [keyring.Heirs]time.Time `json:"asked"`
@@ -164,13 +173,16 @@ func (m *Machine) WriteLetter() (string, error) {
 			places = append(places, file)
 		}
 	}
+
 	if i := slices.IndexFunc(places, disk.Exists); i >= 0 {
 		return places[i], nil
 	}
 	if len(places) == 0 {
 		return "", nil
 	}
-	file := slices.MinFunc(places, func(a, b string) int { // the home folder is usually above the others
+
+	// Choose the shortest path, because the home folder is usually above the others.
+	file := slices.MinFunc(places, func(a, b string) int {
 		return strings.Count(a, string(filepath.Separator)) - strings.Count(b, string(filepath.Separator))
 	})
 	if err := durable.MkdirAll(filepath.Dir(file), 0o700); err != nil {

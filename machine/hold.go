@@ -26,6 +26,7 @@ func (t *Target) holdFile() string {
 func (t *Target) Hold() (release func()) {
 	if t.Disk != "" {
 		if unlock, err := flock.Share(t.holdFile()); err == nil {
+			// Held returns this time.
 			_ = os.Chtimes(t.holdFile(), time.Time{}, time.Now())
 			return unlock
 		}

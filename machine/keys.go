@@ -20,6 +20,8 @@ import (
 
 // EnterKey adds a key that the user has entered, as [keyring.Ring.Enter] says. It returns the profile of the key.
 func (m *Machine) EnterKey(ctx context.Context, key seal.Key) (p keyring.Profile, err error) {
+	// Collect the keys that key leads to at all targets. The first target that opens gives the profile. The errors
+	// count only if no target opens.
 	var keys []seal.Key
 	for _, t := range m.targets {
 		id, more, e := keyring.Open(ctx, t.backend, key)
@@ -45,12 +47,15 @@ func (t *Target) SyncKey(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
+	// Without a profile, the repository of the newest key is new at this target.
 	folder := keyring.Folder(t.newest())
 	if _, err := t.backend.Head(ctx, folder+keyring.ProfileName); errors.Is(err, upstream.ErrNotExist) {
 		if err := open.CreateFolders(ctx, t.backend, folder); err != nil {
 			return fmt.Errorf("%s: %w", t.Name, err)
 		}
 	}
+
 	p, err := t.Machine.Ring.Sync(ctx, t.backend, id)
 	if err == nil {
 		err = errors.Join(t.Update(func(s *State) { s.Sheets = Sheets(p) }), t.chooseKey(ctx, p.Repository))
@@ -78,10 +83,13 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 		return err
 	}
 
+	// repos begins with the newest key. If the repository in use is unknown, begin at the oldest key.
 	using := slices.IndexFunc(repos, func(r *Repository) bool { return r.ID == before })
 	if using < 0 {
 		using = len(repos) - 1
 	}
+
+	// List this machine's backups with the key in use and with all newer keys, if there are newer ones.
 	own := make([][]*snapshot.Snapshot, using+1)
 	for i := 0; using > 0 && i < len(own); i++ {
 		all, err := repos[i].Snapshots(ctx)
@@ -90,12 +98,15 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 		}
 		own[i] = repos[i].Own(all)
 	}
+
+	// Advance to each newer key that has all folders of the key in use.
 	for i := using - 1; i >= 0; i-- {
 		if _, complete := t.Machine.missing(own[using], own[i]); complete {
 			using = i
 		}
 	}
 
+	// If the newest key still lacks folders, they must fit on the target.
 	room := true
 	if using > 0 {
 		size, _ := t.Machine.missing(own[using], own[0])
@@ -110,6 +121,8 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 			s.NoRoom = !room
 		}
 	})
+
+	// A key between the newest one and the key in use is given up. So is the newest key if it has no room.
 	for i := range using {
 		if i > 0 || !room {
 			err = errors.Join(err, repos[i].Delete(ctx, own[i], func(s *snapshot.Snapshot) bool {
@@ -125,6 +138,8 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 func (m *Machine) missing(old, next []*snapshot.Snapshot) (size int64, complete bool) {
 	complete = true
 	for _, f := range m.Settings.Folders {
+		// The lists are sorted by time, so these become the sizes of the last backups. An incomplete backup in next
+		// counts, too.
 		var need, have int64
 		saved := false
 		done := false
@@ -148,7 +163,8 @@ func (m *Machine) missing(old, next []*snapshot.Snapshot) (size int64, complete 
 	return size, complete
 }
 
-// HasRoom reports whether size more bytes fit on the target, and leave room for the next backups.
+// HasRoom reports whether size more bytes fit on the target. It demands another 5 % and 32 MiB, to leave room for the
+// next backups.
 func (t *Target) HasRoom(ctx context.Context, size int64) (bool, error) {
 	const spare = 32 << 20
 	free, err := t.backend.Free(ctx)
@@ -209,6 +225,7 @@ func (t *Target) claimedRepository(ctx context.Context, id seal.ID) (seal.ID, er
 		if err := c.get(ctx); err != nil {
 			return none, err
 		}
+		// get sets IfAbsent if the target has no claim for this key.
 		if !c.unchanged.IfAbsent && c.stored.From == none {
 			return c.keys.RepositoryID(), nil
 		}
@@ -236,6 +253,8 @@ func (t *Target) EndpointKeys() (*seal.Keys, error) {
 	if keys := t.keysOf(t.State().Endpoint); keys != nil {
 		return keys, nil
 	}
+
+	// A machine with only one key need not ask which key the objects have.
 	if s, own := t.State(), t.Machine.Ring.State().Own; s.ID != none && s.Endpoint == none && len(own) == 1 {
 		keys := own[0].Repository(s.ID)
 		return keys, t.Update(func(s *State) { s.Endpoint = keys.RepositoryID() })

@@ -16,6 +16,8 @@ import (
 	"coffer/internal/config"
 )
 
+// newLossCache returns the cache for the detection of losses. A loss means that many files of a folder have gone or
+// become unreadable. It is open until it is resolved or accepted. See backup/FORMAT.md.
 func newLossCache(settings *config.User) *loss.Cache {
 	if settings.CacheDir == "" {
 		return new(loss.Cache)
@@ -79,6 +81,7 @@ func (m *Machine) remembered(ctx context.Context) (all []*snapshot.Snapshot) {
 	return all
 }
 
+// history returns the ID that marks the backups of this machine.
 func (m *Machine) history() string {
 	memory := &snapshot.Memory{Dir: m.Settings.StateDir, Log: m.Log}
 	return memory.History()

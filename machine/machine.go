@@ -162,7 +162,7 @@ func (m *Machine) CopyHistory(
 		return all, err
 	}
 	for _, other := range m.targets {
-		if repos, away := other.Writable(ctx); other != t && away == nil {
+		if repos, openErr := other.Writable(ctx); other != t && openErr == nil {
 			return Copy(ctx, repos, to, false, progress)
 		}
 	}

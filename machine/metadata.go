@@ -21,44 +21,53 @@ import (
 // Other machines with the same key share the metadata, so a machine removes only its own addresses.
 const ownTargetsFile = "metadata-targets.json"
 
-// KeepMetadata adds the targets of m to the vault's metadata, and removes those that have left its settings. With this
-// metadata, a new machine needs only card and password to find the targets. After an error, the next call completes the
-// work.
+// KeepMetadata adds the targets of m to the vault's metadata, and removes those that have left its settings. The vault
+// returns this metadata together with the key, so a new machine needs only card and password to find the targets.
+//
+// It does nothing while the key is being replaced. After an error, the next call completes the work.
 func (m *Machine) KeepMetadata(ctx context.Context) error {
-	// A thief with this key can read its metadata.
+	// The key is being replaced, perhaps after a theft. A thief with this key could read new access keys in its
+	// metadata.
 	if m.Ring.State().Ending() {
 		return nil
 	}
 
+	// An unreadable access key does not stop the update. Its target is listed anyway, and each return reports the
+	// error.
 	var targets []keyring.MetadataTarget
-	var unreadable error
+	var accessKeyErr error
 	for _, t := range m.Settings.Targets {
-		described, err := metadataTarget(t)
+		entry, err := metadataTarget(t)
 		if err != nil {
-			unreadable = errors.Join(unreadable, fmt.Errorf("reading the access key of %q: %w", t.Name, err))
+			accessKeyErr = errors.Join(accessKeyErr, fmt.Errorf("reading the access key of %q: %w", t.Name, err))
 		}
-		targets = append(targets, described)
+		targets = append(targets, entry)
 	}
 
-	// The addresses are recorded first, because the vault may store the metadata although its answer is lost.
+	// own gets the present addresses of this machine, and the former ones that the update must remove. They are
+	// recorded before the update, because the vault may store the metadata although its answer is lost.
 	own, err := m.claimMetadata(m.Settings.Targets)
 	if err != nil {
-		return errors.Join(unreadable, err)
+		return errors.Join(accessKeyErr, err)
 	}
 
-	refused := func(old keyring.MetadataTarget) bool {
+	// An entry in the vault is replaced only if its access key fails, because another machine may have stored a better
+	// key.
+	keyFails := func(old keyring.MetadataTarget) bool {
 		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
 		return old.URL != "" && TryAccessKeys(ctx, c, old.AccessKey, old.SecretKey) != nil
 	}
-	if err := keyring.UpdateMetadata(ctx, m.VaultClient(), own, targets, refused); err != nil {
-		return errors.Join(unreadable, err)
+	if err := keyring.UpdateMetadata(ctx, m.VaultClient(), own, targets, keyFails); err != nil {
+		return errors.Join(accessKeyErr, err)
 	}
 
+	// The vault has dropped the former addresses, so this machine forgets them, too. own includes all present
+	// addresses, so equal lengths mean that there were no former ones.
 	present := metadataTargets(m.Settings.Targets)
 	if len(own) == len(present) {
-		return unreadable
+		return accessKeyErr
 	}
-	return errors.Join(unreadable, m.saveOwnTargets(present))
+	return errors.Join(accessKeyErr, m.saveOwnTargets(present))
 }
 
 // ClaimMetadata records that targets belong or belonged to m. [Machine.KeepMetadata] removes them from the metadata if
@@ -92,6 +101,7 @@ func (m *Machine) claimMetadata(targets []config.Target) ([]keyring.MetadataTarg
 	return own, m.saveOwnTargets(own)
 }
 
+// saveOwnTargets replaces the list in ownTargetsFile.
 func (m *Machine) saveOwnTargets(own []keyring.MetadataTarget) error {
 	raw, err := json.Marshal(own)
 	if err != nil {
@@ -108,6 +118,8 @@ func metadataTargets(targets []config.Target) (all []keyring.MetadataTarget) {
 	return all
 }
 
+// metadataTarget returns the entry for t in the metadata, with its access key. If the key is unreadable, it returns the
+// rest of the entry together with the error.
 func metadataTarget(t config.Target) (n keyring.MetadataTarget, err error) {
 	n = keyring.MetadataTarget{Name: t.Name, Disk: t.Disk, Path: t.Path, URL: t.URL, Region: t.Region}
 	if t.AccessKeyFile == "" {

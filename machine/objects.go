@@ -216,9 +216,12 @@ func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*
 	next.keys.Store(keys)
 
 	known := &c.known
+	// A claim from elsewhere is in the way, unless its objects have moved away or are copies of the same source.
 	if known.foreign() && !known.moved() && known.From != next.from {
 		return nil, c.other()
 	}
+
+	// No earlier process can still write there, so the new endpoint need not wait. See [Endpoint.Epoch].
 	if known.Number == 0 || known.Ended || known.moved() {
 		known.LockScope = next.lockScope
 	}

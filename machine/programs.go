@@ -109,20 +109,23 @@ func (t *Target) CheckPrograms() string {
 
 // checkPrograms is [Target.CheckPrograms] for the programs in from, and the folder dir of the target.
 func (t *Target) checkPrograms(from, dir string) string {
-	had := len(programsIn(dir)) > 0
+	hadPrograms := len(programsIn(dir)) > 0
 	ours := hasPrograms(dir)
-	if !had && (t.Machine.Ring.Profile().Heirs().Kit == nil || !isPortable(dir) ||
+
+	// A disk without programs gets them only for heirs, and only if it has backups and other systems can read it.
+	if !hadPrograms && (t.Machine.Ring.Profile().Heirs().Kit == nil || !isPortable(dir) ||
 		!disk.Exists(filepath.Join(dir, "repo"))) {
 		return ""
 	}
+
 	switch changed, err := copyPrograms(from, dir); {
 	case err != nil:
 		return fmt.Sprintf("The restore programs on %q may have been changed, so do not run them. "+
 			"coffer cannot replace them: %v.", t.Name, err)
-	case changed && had && !ours:
+	case changed && hadPrograms && !ours:
 		return fmt.Sprintf("%q had files with the names of coffer's restore programs. "+
 			"Their names now end with \".old\". Run them only if they are yours.", t.Name)
-	case changed && had:
+	case changed && hadPrograms:
 		return fmt.Sprintf("coffer has replaced the restore programs on %q, because they differed from its own. "+
 			"This is normal after an update of coffer.", t.Name)
 	}
@@ -163,26 +166,30 @@ func hasPrograms(dir string) bool {
 	return slices.ContainsFunc(programsIn(dir), func(name string) bool { return path.Dir(name) == programsFolder })
 }
 
-// copyPrograms makes the programs and programsNote in the folder to equal to those in from. It first removes all that
-// differ, so that none of them stays if the disk is full. If coffer has not put programs there before, a file such as
-// restore.sh may belong to the user. Then it only gets another name, as a lookalike always does.
+// copyPrograms copies the programs and programsNote from the folder from to the folder to, unless they are equal. It
+// first removes all that differ, so that none of them stays if the disk is full.
+//
+// Two kinds of files are renamed and not deleted, because they may belong to the user. These are lookalikes, and files
+// such as restore.sh in a folder where coffer has not put programs before.
 func copyPrograms(from, to string) (changed bool, err error) {
 	ours := hasPrograms(to)
+
+	// remove deletes or renames a file, and updates the results changed and err.
 	remove := func(name string) {
 		file := filepath.Join(to, name)
-		away := os.Remove
+		discard := os.Remove
 		mayBeUsers := !ours && !hasContent(file, []byte(folderNote))
 		isLookalike := lookalike.MatchString(name) && !programName.MatchString(name)
 		if mayBeUsers || isLookalike {
-			away = func(file string) error { return os.Rename(file, file+time.Now().Format(".2006-01-02-150405.old")) }
+			discard = func(file string) error { return os.Rename(file, file+time.Now().Format(".2006-01-02-150405.old")) }
 		}
-		if e := away(file); !errors.Is(e, fs.ErrNotExist) {
+		if e := discard(file); !errors.Is(e, fs.ErrNotExist) {
 			changed = true
 			err = errors.Join(err, e)
 		}
 	}
 
-	// A symlink could lead to any folder.
+	// programsFolder must be a real folder, because a symlink could lead to any folder.
 	if info, e := os.Lstat(filepath.Join(to, programsFolder)); e == nil && !info.IsDir() {
 		remove(programsFolder)
 		if err != nil {

@@ -56,6 +56,8 @@ func (t *Target) open(keys *seal.Keys) (*backup.Repo, error) {
 	}
 
 	c := t.config(keys)
+
+	// The metrics of the target describe only the repository in use. While that is unknown, it is the first one opened.
 	using := t.State().Using
 	firstByDefault := using == none && len(t.repos) == 0
 	if using == keys.RepositoryID() || firstByDefault {
@@ -83,6 +85,8 @@ func (t *Target) Repositories(ctx context.Context) ([]*Repository, error) {
 func (t *Target) repositories(open func(*seal.Keys) (*backup.Repo, error)) (all []*Repository, err error) {
 	ring := t.Machine.Ring.State()
 	s := t.State()
+
+	// Unless a repository is in use, it is called "new key" if it is the first, and "old key" otherwise.
 	name := NewKeyName(t.Name)
 	for age, key := range ring.All() {
 		keys := key.Repository(s.ID)
@@ -130,7 +134,8 @@ func (r *Repository) Delete(
 	return err
 }
 
-// Copy copies the backups in several repositories to another one, those with the oldest key first.
+// Copy copies the backups in several repositories to another one, those with the oldest key first. forgotten is passed
+// to [backup.Import]. An error does not stop the other repositories, and the report sums up all of them.
 func Copy(
 	ctx context.Context, from []*Repository, to *backup.Repo, forgotten bool, progress func(report.Progress),
 ) (all backup.ImportReport, err error) {
@@ -151,6 +156,7 @@ func Copy(
 func (t *Target) Cached() ([]*Repository, error) {
 	return t.repositories(func(keys *seal.Keys) (*backup.Repo, error) {
 		c := t.config(keys)
+		// This backend fails each request, like an unplugged disk.
 		c.Backend = folder.NewLater(func() (string, error) { return "", upstream.ErrUnavailable })
 		return backup.Open(c)
 	})

@@ -34,24 +34,27 @@ func (m *Machine) settingsText() string {
 
 // exportSettings returns the settings for a backup, with or without secrets. It returns nil if it cannot read them,
 // because a backup without settings is better than none.
-func (m *Machine) exportSettings(secrets bool) []byte {
+func (m *Machine) exportSettings(withSecrets bool) []byte {
 	text := m.settingsText()
 	if text == "" {
 		return nil
 	}
+
 	saved := SavedSettings{Settings: text, Secrets: make(map[string]string), Targets: make(map[string]string)}
 	for _, t := range m.targets {
 		if id := t.State().ID; id != none {
 			saved.Targets[t.Name] = id.String()
 		}
 	}
+
 	dir := filepath.Join(filepath.Dir(m.File), SecretsFolder)
 	entries, _ := os.ReadDir(dir)
 	for _, e := range entries {
-		if secret, err := os.ReadFile(filepath.Join(dir, e.Name())); err == nil && secrets {
+		if secret, err := os.ReadFile(filepath.Join(dir, e.Name())); err == nil && withSecrets {
 			saved.Secrets[e.Name()] = string(secret)
 		}
 	}
+
 	b, err := json.Marshal(saved)
 	if err != nil {
 		return nil

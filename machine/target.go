@@ -47,10 +47,12 @@ type Target struct {
 	staging upstream.ObjectBackend // nil until ObjectBackend needs it
 }
 
+// newTarget returns the target with the settings c. Its backend connects only when it is used.
 func (m *Machine) newTarget(c config.Target) (*Target, error) {
 	t := &Target{Target: c, Machine: m, repos: make(map[seal.ID]*backup.Repo)}
 	labels := prometheus.WrapRegistererWith(prometheus.Labels{"target": c.Name}, m.metrics)
 	t.metrics.Registerer = telemetry.Prefix(labels, "backup")
+
 	u, err := open.FromConfig(c, m.limits)
 	if err != nil {
 		return nil, err
@@ -177,19 +179,22 @@ func findTarget(ctx context.Context, b upstream.Backend, keys []seal.Key) (seal.
 	return id, err
 }
 
-// Remember saves the id of the target. If the target had another name in the settings, remember moves its state folder
+// Remember saves the id of the target. If the target had another name in the settings, Remember moves its state folder
 // here. Otherwise, this machine would not know which key the target has.
 func (t *Target) Remember(id seal.ID) error {
 	all := filepath.Join(t.Machine.Settings.StateDir, targetsFolder)
 	dirs, _ := os.ReadDir(all) // before the first backup, there is none
 	for _, d := range dirs {
-		if _, unused := t.Machine.Target(d.Name()); unused != nil && readState(filepath.Join(all, d.Name())).ID == id {
+		// A folder is left from a former name if it has this id, and no target of the settings has its name.
+		if _, unknownName := t.Machine.Target(d.Name()); unknownName != nil &&
+			readState(filepath.Join(all, d.Name())).ID == id {
 			_ = os.Rename(filepath.Join(all, d.Name()), t.StateDir()) // after an error, the target is asked again
 		}
 	}
 	return t.Update(func(s *State) { s.ID = id })
 }
 
+// config returns the configuration that opens the repository of keys at the target.
 func (t *Target) config(keys *seal.Keys) backup.Config {
 	u := t.Machine.Settings
 	c := backup.Config{Backend: keyring.Repository(t.backend, keys.RepositoryID()), Keys: keys, StateDir: u.StateDir,
@@ -203,27 +208,32 @@ func (t *Target) config(keys *seal.Keys) backup.Config {
 // ErrOtherTarget means that a different target is now at the address of a target.
 var ErrOtherTarget = upstream.ErrOtherTarget
 
-// verify returns [ErrOtherTarget] if b is not this target. The backend calls it by itself, so no caller can write to
-// the wrong disk.
+// verify returns [ErrOtherTarget] if b is not this target, for example because another disk is mounted at its path. The
+// backend calls it by itself, so no caller can write to the wrong disk.
+//
+// Two sources can tell the id of b: the public file coffer.json, and a repository that a key of this machine opens.
 func (t *Target) verify(ctx context.Context, b upstream.Backend) error {
-	id := t.State().ID
-	if id == none {
+	expected := t.State().ID
+	if expected == none {
+		// This machine has not met the target yet, so there is nothing to compare.
 		return nil
-	}
-	there, err := keyring.LoadTarget(ctx, b)
-	switch {
-	case err == nil && there == id:
-		return nil
-	case errors.Is(err, upstream.ErrUnavailable), ctx.Err() != nil:
-		return err
 	}
 
-	// The backups prove more than this public file. If neither names another target, backups must go on.
-	found, _, failed := keyring.Open(ctx, b, t.Machine.Ring.State().Own...)
+	inFile, fileErr := keyring.LoadTarget(ctx, b)
 	switch {
-	case errors.Is(failed, upstream.ErrUnavailable):
-		return failed
-	case found == id, found == none && err != nil:
+	case fileErr == nil && inFile == expected:
+		return nil
+	case errors.Is(fileErr, upstream.ErrUnavailable), ctx.Err() != nil:
+		return fileErr
+	}
+
+	// coffer.json is unreadable, or has another id. No key protects this file, so the repositories decide.
+	proven, _, openErr := keyring.Open(ctx, b, t.Machine.Ring.State().Own...)
+	switch {
+	case errors.Is(openErr, upstream.ErrUnavailable):
+		return openErr
+	case proven == expected, proven == none && fileErr != nil:
+		// Either a repository proves the id, or neither source gives any id. Mere damage must not stop backups.
 		return nil
 	}
 	return ErrOtherTarget
@@ -246,6 +256,7 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.ID, error) {
 	case errors.Is(err, ErrOtherTarget):
 		err = ErrOtherTarget
 	case err == nil, errors.Is(err, keyring.ErrNotSetUp):
+		// coffer.json has another id, or is missing or damaged. The repositories may still prove the id.
 		err = t.verify(ctx, t.backend)
 	case !repair && !errors.Is(err, upstream.ErrUnavailable):
 		// A damaged file must not stop backups.
@@ -268,10 +279,10 @@ func (t *Target) explainMissing(ctx context.Context, err error) error {
 	}
 
 	// err may be another error if the folder was deleted while it was open.
-	_, gone := open.Guarded(ctx, t.guard, func() (fs.FileInfo, error) { return os.Lstat(t.Path) })
-	if errors.Is(gone, fs.ErrNotExist) || isMissingFolder(err) {
-		gone = errors.Join(upstream.ErrUnavailable, fs.ErrNotExist)
-		return errhint.With(errhint.Reword(gone, t.Path+" is not there"), human.MissingFolder(t.Name, t.Path))
+	_, missingErr := open.Guarded(ctx, t.guard, func() (fs.FileInfo, error) { return os.Lstat(t.Path) })
+	if errors.Is(missingErr, fs.ErrNotExist) || isMissingFolder(err) {
+		missingErr = errors.Join(upstream.ErrUnavailable, fs.ErrNotExist)
+		return errhint.With(errhint.Reword(missingErr, t.Path+" is not there"), human.MissingFolder(t.Name, t.Path))
 	}
 	return err
 }
@@ -302,7 +313,8 @@ func (t *Target) Address() string {
 	return t.Path
 }
 
-// HasBackups reports whether a folder is a target. Names in a target may end with "=".
+// HasBackups reports whether a folder is a target: it has coffer.json, or a repository with its ID of 32 hex digits.
+// Package upstream/layout may add "=" to the name of a file.
 func HasBackups(path string) bool {
 	file := filepath.Join(path, keyring.TargetName)
 	repositories, _ := fs.Glob(os.DirFS(path), "repo/"+strings.Repeat("[0-9a-f]", 32))
