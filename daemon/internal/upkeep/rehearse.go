@@ -45,17 +45,20 @@ type sample struct {
 	entry snapshot.Entry
 }
 
-// rehearse restores some files of the newest backup of each folder, and compares them with
-// the backup. It also compares them with the files on this machine that have not changed. Each dump adds a line to
-// the result.
+// rehearse restores some files of the newest backup of each folder, and compares them with the backup. It also compares
+// them with the files on this machine that have not changed. If a folder is the dump of a database server, rehearse
+// loads the dump into an empty server, and adds a line to the result.
 func (k keeper) rehearse(ctx context.Context, repo *backup.Repo) (string, error) {
 	all, err := repo.Snapshots(ctx)
-	if err != nil && len(all) == 0 { // the check reports missing and damaged backups
+
+	// Continue with the backups that can be read. The task "check" reports the others.
+	if err != nil && len(all) == 0 {
 		return "", err
 	}
 	newest := presentBackups(repo, all, k.Host)
 
-	if err := os.RemoveAll(k.rehearsal(repo)); err != nil { // left by a rehearsal that was killed
+	// A rehearsal that was killed may have left files.
+	if err := os.RemoveAll(k.rehearsal(repo)); err != nil {
 		return "", fmt.Errorf("deleting the last rehearsal: %w", err)
 	}
 	defer os.RemoveAll(k.rehearsal(repo))
@@ -113,6 +116,8 @@ func rehearseDump(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, 
 	if err != nil {
 		return "", err
 	}
+
+	// Record read errors, so that a failing target is not mistaken for a dump that the server refuses.
 	dump := &firstError{reader: file}
 	tables, err := server.Rehearse(ctx, dump, file.Size())
 	switch {
@@ -169,10 +174,12 @@ func (k keeper) rehearseFolder(
 			k.log.Error("rehearsal", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
 		}
 	}
+
+	// A file that was not restored usually fails the comparison, too, so the two counts are not added.
 	return len(samples), max(bad, len(r.Failed)), os.RemoveAll(o.To)
 }
 
-// pick returns random files of a snapshot.
+// pick returns up to maxFiles different random files of a snapshot, which together have at most maxBytes.
 func pick(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) ([]sample, error) {
 	seen := make(map[string]bool)
 	var all []sample
@@ -191,7 +198,8 @@ func pick(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) ([]sampl
 	return all, nil
 }
 
-// descend enters random folders until it reaches a file. ok is false if it finds none.
+// descend starts at the top of s, and enters random folders until it reaches a file. It reports false if it ends in a
+// folder without usable entries, or at a file that cannot be compared.
 func descend(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (sample, bool, error) {
 	name := ""
 	for {
@@ -221,17 +229,20 @@ func compare(restored, original string, e snapshot.Entry) error {
 			info.Mode(), e.Size, e.ModTime, e.Mode)
 	}
 
+	// The rest compares the content with the original. An original that is gone, unreadable or changed proves nothing,
+	// so it causes no error.
 	if info, err := os.Lstat(original); err != nil || !info.Mode().IsRegular() || osfs.InCloud(original) {
 		return nil
 	}
 
-	// On Windows, users can still rename a file that is opened in this way.
+	// Open the file through os.Root, so that users of Windows can still rename it while it is open.
 	dir, err := os.OpenRoot(filepath.Dir(original))
 	if err != nil {
 		return nil
 	}
 	defer dir.Close()
-	// O_NONBLOCK, because it may have become a FIFO.
+
+	// Without O_NONBLOCK, the call would hang if the file has become a FIFO.
 	h, err := dir.OpenFile(filepath.Base(original), os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil // it was deleted, or its permissions have changed
@@ -246,12 +257,14 @@ func compare(restored, original string, e snapshot.Entry) error {
 		return nil
 	}
 
-	was, err := os.ReadFile(restored)
-	now, err2 := io.ReadAll(io.LimitReader(h, e.Size+1))
+	restoredContent, err := os.ReadFile(restored)
+	originalContent, err2 := io.ReadAll(io.LimitReader(h, e.Size+1))
 	if err := errors.Join(err, err2); err != nil {
 		return err
 	}
-	if !bytes.Equal(was, now) && unchanged() {
+
+	// Ask again, because a program may have written to the original while it was read.
+	if !bytes.Equal(restoredContent, originalContent) && unchanged() {
 		return errors.New("its content differs from the file here, which has the same size and time")
 	}
 	return nil

@@ -71,6 +71,8 @@ type work func(ctx context.Context, t *machine.Target, repos []*machine.Reposito
 
 // Tasks returns the tasks that the settings turn on, in the order in which they run if all are due.
 func Tasks(m *machine.Machine) (all []Task) {
+	// add completes a task, whose Run calls do with the writable repositories of a target. An interval that is not
+	// positive turns the task off.
 	add := func(task Task, every config.Interval, do work) {
 		task.Every = time.Duration(every)
 		task.Run = func(ctx context.Context, target string, part Part) (Result, error) {
@@ -104,20 +106,23 @@ func whole(inUse, others step) work {
 	}
 }
 
-// visit runs inUse in the repository that backups go to, and returns its result. Backups with other keys need their
-// checks and object locks, too, so it runs others there, unless it is nil.
+// visit runs a step in each repository of a target, which has one for each key. It runs inUse in the repository that
+// new backups go to, and returns this result. It runs others in the rest, unless others is nil, because backups with
+// other keys need their checks and object locks, too.
+//
+// A failure does not stop the visit. The error is the last [Damage], or otherwise the first failure.
 func visit(ctx context.Context, repos []*machine.Repository, inUse, others step) (result string, err error) {
 	for _, r := range repos {
-		var e error
+		var stepErr error
 		if r.InUse {
-			result, e = inUse(ctx, r.Repo)
+			result, stepErr = inUse(ctx, r.Repo)
 		} else if others != nil {
-			_, e = others(ctx, r.Repo)
+			_, stepErr = others(ctx, r.Repo)
 		}
 
 		// A failure in one repository must not hide damage in another.
-		if err == nil || errors.As(e, new(Damage)) {
-			err = e
+		if err == nil || errors.As(stepErr, new(Damage)) {
+			err = stepErr
 		}
 	}
 	return result, err
@@ -125,6 +130,7 @@ func visit(ctx context.Context, repos []*machine.Repository, inUse, others step)
 
 // clean deletes the backups that no rule keeps, and frees their space. The settings call this task "prune".
 func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
+	// Forget the backups that neither a rule nor a pin keeps. Without rules, all backups stay.
 	forgotten := 0
 	keep := machine.Keep(k.Keep)
 	pins := k.pins(ctx)
@@ -139,8 +145,9 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		forgotten += len(r.Removed)
 	}
 
+	// List the backups, so that Deleted knows whether another machine has deleted some of ours.
 	if _, err := repo.Snapshots(ctx); err == nil {
-		// A prune would end the chance to bring them back.
+		// A prune would end the chance to bring them back, so only extend the object locks.
 		if deleted, _ := repo.Deleted(); len(deleted) > 0 {
 			return "no space was freed, because another machine has deleted backups", repo.Relock(ctx)
 		}
@@ -156,8 +163,9 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 	return fmt.Sprintf("%s forgotten, %s freed", human.Count(forgotten, "old backup"), human.Size(r.RemovedBytes)), nil
 }
 
-// sound returns an error if a check found damage.
-func (k keeper) sound(r maintenance.CheckReport) error {
+// reportDamage logs the first problems that a check found, and returns them as a [Damage]. It returns nil if the
+// backups are sound.
+func (k keeper) reportDamage(r maintenance.CheckReport) error {
 	for i, p := range r.Problems {
 		if i == 100 {
 			break // "coffer check" lists all
