@@ -18,7 +18,8 @@ const (
 	keptPaths    = 100  // number of paths that an event lists
 )
 
-// loadBus returns a bus with the list in the folder dir.
+// loadBus returns a bus with the activity list that is stored in the folder dir. This list has the past events that the
+// page shows.
 func loadBus(dir string, log *zap.Logger) *bus {
 	b := &bus{file: filepath.Join(dir, "activity.jsonl"), log: log, subs: make(map[chan Event]struct{})}
 	data, _ := os.ReadFile(b.file) // without the file, the list is empty
@@ -31,7 +32,8 @@ func loadBus(dir string, log *zap.Logger) *bus {
 	return b
 }
 
-// worthKeeping reports whether e belongs in the list.
+// worthKeeping reports whether e belongs in the activity list. A backup does not, if it has neither saved a new or
+// changed file nor left a file out.
 func worthKeeping(e Event) bool {
 	switch e.Kind {
 	case Saved:
@@ -42,12 +44,13 @@ func worthKeeping(e Event) bool {
 	return false
 }
 
-// keep adds e to the list. The caller holds mu.
+// keep adds e to the activity list and to its file, if e is worth keeping. The caller holds mu.
 func (b *bus) keep(e Event) error {
 	if !worthKeeping(e) {
 		return nil
 	}
 
+	// Keep a shortened copy of the report, because the subscribers get the original.
 	if r := e.Report; r != nil {
 		short := *r
 		short.Warnings = nil

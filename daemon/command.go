@@ -14,7 +14,9 @@ import (
 // commands is the state of a folder's commands. Backups of the folder to several targets may overlap. The command
 // Before runs when the first of these backups begins, and After when the last one has ended.
 type commands struct {
-	mu    sync.Mutex // held while a command runs
+	mu sync.Mutex // held while a command runs
+
+	// users is the number of running backups of the folder.
 	users int
 }
 
@@ -29,10 +31,13 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.users == 0 {
+		// Record the command After first, so that the next start runs it if the service is killed.
 		f.daemon.state.change(func(c *contents) { c.Owed[f.config.Name] = owed{f.config.After, f.config.User} })
 		if f.config.Before != "" {
 			err = f.daemon.config.shell(ctx, f.config.User, f.config.Before)
 		}
+
+		// Before may have done a part of its work, so After runs anyway.
 		if err != nil {
 			f.after()
 			return nil, errhint.With(fmt.Errorf("the command before the backup failed: %w", err),
@@ -82,7 +87,7 @@ func (d *Daemon) runAfterCommand(ctx context.Context, folder string, o owed) (fa
 func (d *Daemon) runOwed() {
 	all := maps.Clone(d.state.contents.Owed) // no other goroutine runs yet
 	d.group.Go(func() error {
-		defer close(d.owed)
+		defer close(d.owedDone)
 		for folder, o := range all {
 			d.runAfterCommand(d.ctx, folder, o)
 		}

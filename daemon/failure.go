@@ -48,6 +48,8 @@ func (f *failed) add(err error) time.Duration {
 	case errors.Is(err, apps.ErrNoOutput), errors.As(err, new(*backup.ShrunkError)):
 		f.Cause = "dump"
 	}
+
+	// The shift is limited, so that it cannot overflow.
 	return jitter(min(firstRetry<<min(f.Failures-1, 10), lastRetry), 4)
 }
 

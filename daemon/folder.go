@@ -51,6 +51,7 @@ func newFolder(d *Daemon, c folderPlan) *folder {
 	return f
 }
 
+// watches reports whether the folder gets events about its changes. Otherwise, only scans find them.
 func (f *folder) watches() bool {
 	return !f.config.ScanOnly && len(f.config.Command) == 0 && (runtime.GOOS == "linux" || runtime.GOOS == "windows")
 }
@@ -64,7 +65,8 @@ func (f *folder) missing() bool {
 
 // run watches until ctx is done.
 func (f *folder) run(ctx context.Context) {
-	<-f.daemon.owed
+	// The jobs wait for watched. So no backup begins before the commands that the last service owed have run.
+	<-f.daemon.owedDone
 	if f.watches() {
 		f.watcher.sync()
 	}

@@ -54,7 +54,8 @@ func (l load) allows(path string, p pace) bool {
 	return sum < maxLoad
 }
 
-// faded returns a copy of the load for a backup that begins now.
+// faded returns a copy of the load for a backup that begins now. Its shares have decayed since the last backup: see
+// halfLife.
 func (l load) faded(now time.Time) load {
 	factor := math.Exp2(-float64(now.Sub(l.last)) / float64(halfLife))
 	next := load{root: l.root, last: now, shares: make(map[string]float64)}

@@ -42,12 +42,16 @@ const (
 
 // describe returns the path whose pace a change follows, and the number of bytes that its backup reads. The logs of a
 // database follow the database. A file that was only renamed counts as small, or backups would lack it while it waits.
+//
+// The returned change is op, corrected by what is at the path now.
 func describe(path string, op change) (string, change, int64) {
 	if database, isLog := osfs.DatabaseOf(path); isLog && op != directory {
 		if info, err := os.Lstat(database); err == nil && info.Mode().IsRegular() {
 			return database, written, info.Size()
 		}
 	}
+
+	// A rename also arrives as created. A new file gets its size with the events of its writes.
 	if op == created {
 		return path, op, 0
 	}
@@ -67,7 +71,9 @@ func describe(path string, op change) (string, change, int64) {
 // namesOf returns the path that stands for the list of names in a directory, without the files.
 func namesOf(dir string) string { return dir + string(filepath.Separator) + "." }
 
-// pace is the recent history of a path.
+// pace is the recent history of a path, which decides how long the path must be unchanged before a backup saves it.
+// Each backup that the path causes doubles this wait. The path has rested if it was unchanged for restFactor first
+// waits, and then its wait begins again.
 type pace struct {
 	first, last time.Time     // the oldest and the newest change that is not saved
 	firstWait   time.Duration // follows from the size
@@ -108,21 +114,28 @@ func newChanges(f config.Folder) changes {
 // add records a change of a file with size bytes. It reports whether a backup is now due earlier than planned.
 func (c *changes) add(path string, op change, size int64, now time.Time) (earlier bool) {
 	p, waits := c.waiting[path]
+
+	// A file that comes and goes between two backups is temporary.
 	if waits && p.op == created && op == removed {
 		// Each temporary file has a new name, so their directory has the pace.
 		delete(c.waiting, path)
 		return c.add(namesOf(filepath.Dir(path)), directory, 0, now)
 	}
+
+	// There is no room for another path, so the change counts as unknown.
 	if !waits && path != everything && len(c.waiting) >= maxPaths {
 		return c.add(everything, written, 0, now)
 	}
 
+	// This is the first change since the last backup of the path. It continues the earlier pace, unless it has rested.
 	if !waits {
 		var known bool
 		p, known = c.saved[path]
 		delete(c.saved, path)
 		p.first = now
 		p.op = op
+
+		// A backup already has this path, so a later removal must not treat it as a temporary file.
 		if known && op == created {
 			p.op = written
 		}
@@ -130,6 +143,7 @@ func (c *changes) add(path string, op change, size int64, now time.Time) (earlie
 			p.doublings = 0
 		}
 	}
+
 	p.last = now
 	p.wasRemoved = op == removed || (waits && p.wasRemoved)
 	reading := time.Duration(min(size/bytesPerSecond, math.MaxInt32)) * time.Second
@@ -144,7 +158,7 @@ func (c *changes) add(path string, op change, size int64, now time.Time) (earlie
 	return earlier
 }
 
-// addRiders lets the next backup look at paths.
+// addRiders lets the next backup look at paths, without causing a backup. Too many paths become everything.
 func (c *changes) addRiders(paths []string) {
 	for _, path := range paths {
 		if len(c.riders) >= maxPaths {
@@ -167,9 +181,10 @@ func (c *changes) promised(paths []string, began time.Time) []string {
 	})
 }
 
-// dueAt returns from when on backups save a waiting path.
+// dueAt returns from when on backups save a waiting path. This is when the path has been unchanged for its wait, or has
+// rested. A path that keeps changing is due maxWait after its first change, or after its wait if that is longer.
 func (c *changes) dueAt(path string, p pace) time.Time {
-	// Unknown changes may include a letter.
+	// Unknown changes wait at most maxWait, because they may include a document that the user has just saved.
 	longest := c.scan
 	if path == everything {
 		longest = min(longest, c.maxWait)
@@ -183,7 +198,8 @@ func (c *changes) dueAt(path string, p pace) time.Time {
 	return earliest(quiet, p.first.Add(max(wait, c.maxWait)))
 }
 
-// causesBackupAt returns when a waiting path needs a backup, if no other backup has saved it.
+// causesBackupAt returns when a waiting path needs a backup, if no other backup has saved it. If its [load] is too
+// high, the path must also wait until maxWait after the last backup.
 func (c *changes) causesBackupAt(path string, p pace) time.Time {
 	due := c.dueAt(path, p)
 	if slow := c.load.last.Add(c.maxWait); due.Before(slow) && !c.load.allows(path, p) {
@@ -192,7 +208,8 @@ func (c *changes) causesBackupAt(path string, p pace) time.Time {
 	return due
 }
 
-// quickCause returns the path that causes a backup now, less than maxWait after the last one.
+// quickCause returns the path that was due first, if a backup that begins now is quick: less than maxWait after the
+// last one. The [load] of this path pays for the backup.
 func (c *changes) quickCause(now time.Time) (cause string, found bool) {
 	if !now.Before(c.load.last.Add(c.maxWait)) {
 		return "", false
@@ -254,6 +271,7 @@ func (c *changes) lastRemoval(now time.Time) (last time.Time) {
 // take removes and returns the changes that a backup saves if it begins now, and the riders that it looks at. A full
 // scan saves all changes.
 func (c *changes) take(now time.Time, full bool) (taken changes, riders []string) {
+	// Forget the paces of the saved paths that have rested.
 	maps.DeleteFunc(c.saved, func(_ string, p pace) bool { return !now.Before(p.rested()) })
 
 	taken = changes{quiet: c.quiet, maxWait: c.maxWait, scan: c.scan, waiting: make(map[string]pace)}
@@ -266,8 +284,9 @@ func (c *changes) take(now time.Time, full bool) (taken changes, riders []string
 
 	removal := c.lastRemoval(now)
 	for path, p := range c.waiting {
-		// A file that was finished before a removal may be a copy of the removed file, or its encrypted form.
-		// A program may still set its attributes just afterwards.
+		// Take a file early if it was finished before a removal that this backup saves. It may be a copy of the removed
+		// file, or its encrypted form, and the backup would otherwise have neither. A program may still set its
+		// attributes just after the removal, so a change within a second counts, too.
 		finishedAfter := p.last.Before(removal.Add(time.Second)) && now.Sub(p.last) >= time.Second
 		mayReplace := !p.busy() && (!p.last.After(removal) || finishedAfter)
 		joins := c.joins(path, now) || mayReplace
@@ -278,6 +297,8 @@ func (c *changes) take(now time.Time, full bool) (taken changes, riders []string
 
 		taken.waiting[path] = p
 		delete(c.waiting, path)
+
+		// A path that only a full scan takes has not caused the backup, so its wait stays.
 		if joins {
 			p.doublings++
 		}
@@ -291,7 +312,7 @@ func (c *changes) take(now time.Time, full bool) (taken changes, riders []string
 	return taken, riders
 }
 
-// putBack adds the changes that a failed backup has not saved.
+// putBack adds the changes that a failed backup has not saved. It merges them with newer changes of the same paths.
 func (c *changes) putBack(taken changes) {
 	for path, p := range taken.waiting {
 		if newer, waits := c.waiting[path]; waits {

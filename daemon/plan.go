@@ -53,6 +53,8 @@ type store interface {
 	Explain(error) error
 }
 
+// planFor returns the plan for the settings of m. A target that needs backups with a new key gets a second entry: see
+// [targetPlan.Of].
 func planFor(m *machine.Machine) plan {
 	p := plan{stores: make(map[string]store), tasks: upkeep.Tasks(m)}
 	for _, t := range m.Targets() {

@@ -43,6 +43,8 @@ type problemRecord struct {
 // problems returns what is wrong in st, the most important first. Since is not set.
 func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 	var urgent, major, minor []Problem
+
+	// add gives a problem an ID that includes its folder or target, and sorts it by its importance.
 	add := func(p Problem) {
 		p.ID = cmp.Or(p.ID, p.Kind)
 		if p.Folder+p.Target != "" {
@@ -110,7 +112,9 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 	return slices.Concat(urgent, major, minor)
 }
 
-// targetProblem reports a target that gets no backups.
+// targetProblem reports a target that gets no backups. It first asks whether the target is missing, silent or
+// unplugged. Then it looks for a backup that fails, is stuck, or is old. The first cause counts. p.After says how long
+// the cause may last before the user is told.
 func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found bool) {
 	p = Problem{Target: t.Name, Kind: "late", General: "a target gets no backups"}
 	since := ""
@@ -151,7 +155,8 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	}
 
 	for _, b := range t.Backups {
-		// A small folder may still fit on a full disk.
+		// If other folders reach the target, folderProblems reports the failure. A full disk is an exception, because a
+		// small folder may still fit on it.
 		faultOfFolder := b.cause == "dump" || (t.works() && b.cause != "full")
 		if b.Failures == 0 || faultOfFolder {
 			continue
@@ -174,6 +179,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 			p.After = failingTold
 			return p, true
 		}
+
 		excused := slices.Contains([]string{"paused", "schedule", "missing"}, b.Reason)
 		if b.State == "running" || b.Failures > 0 || excused {
 			continue
@@ -309,6 +315,8 @@ func busyProblem(f *FolderStatus, now time.Time) Problem {
 		p.Text = fmt.Sprintf("%s is written to all the time. Its last sound backup is of %s.",
 			config.FolderName(f.busy.Path), human.When(f.busy.Version, now))
 	}
+
+	// If the database is in a subfolder, suggest a separate backup of it. Then the app stops only for this backup.
 	if dir := path.Dir(f.busy.Path); len(dir) > len(f.Path) && runtime.GOOS == "linux" {
 		const hint = "Stop its app for a moment each night: coffer add %s --before 'systemctl stop APP' " +
 			"--after 'systemctl start APP' && coffer skip --folder %s %s"
@@ -406,7 +414,9 @@ func (d *Daemon) Alert(what, hint string) {
 	d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.Alert, Text: text})
 }
 
-// note updates the known problems and returns what is new.
+// note replaces the recorded problems by those that were found now. It returns the messages that are due: problems that
+// have lasted long enough to be told, reminders, and solved problems. now is on [Daemon.clock]. changed means that the
+// state file needs an update.
 func (s *state) note(
 	found []Problem, now time.Duration, policy config.Notify,
 ) (news map[notify.Change][]Problem, changed bool) {
@@ -444,6 +454,7 @@ func (s *state) note(
 		all[p.ID] = k
 	}
 
+	// Look at the problems that are gone. A problem that the user was never told of is dropped without a message.
 	for id, k := range before {
 		if _, here := all[id]; here || k.NotifiedAt == 0 {
 			continue

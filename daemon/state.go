@@ -70,7 +70,7 @@ type state struct {
 	fault    error // of the last write
 }
 
-// loadState reads the state file. It ignores a damaged file.
+// loadState reads the state file, and sets the clock and the pause of the daemon. It ignores a damaged file.
 func (d *Daemon) loadState() {
 	file := filepath.Join(d.Machine().Settings.StateDir, "service.json")
 	var old contents
@@ -86,12 +86,13 @@ func (d *Daemon) loadState() {
 	maps.Copy(c.Owed, old.Owed)
 	d.state = &state{file: file, log: d.log, stamp: d.stamp, contents: c}
 
+	// Choose the epoch so that [Daemon.clock] continues from its recorded value, plus the time since it was recorded.
 	now := d.config.clocks()
 	d.epoch = old.Clock + now.since(old.Written) - now.Up
 	d.pauseEnd.Store(int64(old.Pause))
 }
 
-// target returns the record of a target.
+// target returns the record of a target, and creates it if there is none.
 func (c *contents) target(name string) *targetRecord {
 	t := c.Targets[name]
 	if t == nil {
@@ -117,7 +118,8 @@ func (s *state) forgetReplaced(t targetPlan) {
 	})
 }
 
-// read calls fn, which must not keep maps of the contents.
+// read calls fn with the lock held. fn must not keep maps of the contents. Its changes reach the file only with the
+// next write.
 func (s *state) read(fn func(*contents)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -138,7 +138,7 @@ func (d *Daemon) Status() Status {
 		Folders:  []FolderStatus{},
 		Targets:  []TargetStatus{},
 		Notified: notify.Channels(d.Machine().Settings),
-		Hold:     d.held.Load().(string),
+		Hold:     d.holdReason.Load().(string),
 		now:      now,
 	}
 
@@ -154,11 +154,14 @@ func (d *Daemon) Status() Status {
 		for _, j := range t.jobs() {
 			s.Backups = append(s.Backups, j.status(now))
 		}
+
+		// The second entry of a target, for a new key, appears only as a line in the status of that target.
 		if i := slices.IndexFunc(st.Targets, func(x TargetStatus) bool { return x.Name == t.config.Of }); i >= 0 {
 			st.Targets[i].NewKey = newKeyProgress(s.Backups, now)
 			continue
 		}
 
+		// The target is as old as the oldest backup of a folder that exists. The newest backup knows the used space.
 		newest := time.Time{}
 		present := slices.DeleteFunc(slices.Clone(s.Backups), func(b BackupStatus) bool {
 			return b.Reason == "missing"
@@ -183,7 +186,8 @@ func (d *Daemon) Status() Status {
 	return st
 }
 
-// newKeyProgress describes the first backups with a new key.
+// newKeyProgress describes the first backups with a new key. The text is a part of a sentence, so it has neither a
+// capital letter nor a full stop.
 func newKeyProgress(all []BackupStatus, now time.Time) string {
 	text := "waiting"
 	for _, b := range all {
@@ -198,6 +202,7 @@ func newKeyProgress(all []BackupStatus, now time.Time) string {
 	return text
 }
 
+// status describes the folder with the figures of its newest backup at any target. jobs may include other folders.
 func (f *folder) status(jobs []*job) FolderStatus {
 	s := FolderStatus{Name: f.config.Name, Path: f.config.Path, Missing: f.missing(), settings: f.config.Folder}
 	f.mu.Lock()
@@ -219,6 +224,7 @@ func (f *folder) status(jobs []*job) FolderStatus {
 	return s
 }
 
+// status describes the target and its tasks. The caller adds the backups.
 func (t *target) status() TargetStatus {
 	s := TargetStatus{
 		Name:    t.config.Name,
@@ -235,7 +241,7 @@ func (t *target) status() TargetStatus {
 		s.Size = r.Size
 	})
 
-	soon, held := t.expectsWork(), t.held()
+	soon, held := t.expectsWork(), t.usedByOthers()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s.Here = t.here
@@ -249,6 +255,7 @@ func (t *target) status() TargetStatus {
 	return s
 }
 
+// status describes the backups of the job's folder at its target.
 func (j *job) status(now time.Time) BackupStatus {
 	wait, reason := j.due(now)
 	j.mu.Lock()
@@ -266,6 +273,8 @@ func (j *job) status(now time.Time) BackupStatus {
 	}
 
 	due := j.changes.due()
+
+	// A wait near never means that no backup is planned.
 	if wait < never/2 {
 		s.Next = now.Add(max(wait, 0))
 	}
@@ -287,6 +296,7 @@ func (j *job) status(now time.Time) BackupStatus {
 		s.State = "waiting"
 	}
 
+	// Changes may be late by twice maxWait before the folder is no longer up to date (decision 0101).
 	s.overdue = due.Add(2 * j.changes.maxWait)
 	if s.Changed.IsZero() && !j.scanAt.After(now) {
 		s.Waiting = -1 // the service has not watched all the time since the last backup
@@ -310,7 +320,7 @@ func (st Status) Rest() []Problem {
 	return st.Problems
 }
 
-// missing reports whether the target is a folder that does not exist.
+// missing reports whether the target is a folder that does not exist. An unplugged disk differs in having a time Seen.
 func (t *TargetStatus) missing() bool { return !t.Here && t.Seen.IsZero() }
 
 // hasAny reports whether the target has a backup of any folder.

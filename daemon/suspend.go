@@ -24,17 +24,18 @@ type held string
 func (h held) Error() string { return string(h) }
 
 // watchConditions looks regularly whether backups must wait or can begin. So no other part has to notice that a pause
-// has ended, that the machine is on battery, or that a user has set the clock. It also proves to the watchdog that the
-// service is not stuck.
+// has ended, that the machine is on battery or has slept, or that a user has set the clock. It also proves to the
+// watchdog that the service is not stuck.
 func (d *Daemon) watchConditions() error {
 	tick := time.NewTicker(lookEvery)
 	defer tick.Stop()
 	saved := time.Now()
 
 	for {
+		// Take the lock of each job before the beat. A deadlock then stops the beats, and the watchdog notices it.
 		now := d.current.Load()
 		for _, j := range now.jobs {
-			j.saved() // waits for ever if the service is stuck
+			j.saved()
 		}
 		up := d.clock()
 		awake := time.Now()
@@ -53,10 +54,13 @@ func (d *Daemon) watchConditions() error {
 			if !t.isHere() {
 				t.look()
 			}
-			t.held() // after a command, the user may wait to be told that the disk can be unplugged
+
+			// This call flushes a disk that a command has used. The user may wait to be told that it can be unplugged.
+			t.usedByOthers()
 		}
 
-		if slept := d.clock() - up - time.Since(awake); slept >= sleepLimit { // time.Since does not include sleep
+		// The daemon's clock includes sleep, and time.Since does not. So their difference is the time asleep.
+		if slept := d.clock() - up - time.Since(awake); slept >= sleepLimit {
 			d.log.Info("machine slept", zap.Duration("for", slept))
 			for _, t := range now.targets { // another operating system may have changed the files
 				t.catchUp(jitter(afterSleep, 2))
@@ -77,5 +81,5 @@ func (d *Daemon) lookAtPower(m *machine.Machine) {
 	if slices.ContainsFunc(m.Settings.Targets, func(t config.Target) bool { return t.URL != "" }) {
 		why = d.config.hold(d.ctx, m.Settings.Power)
 	}
-	d.held.Store(why)
+	d.holdReason.Store(why)
 }

@@ -58,7 +58,7 @@ type target struct {
 	told        bool      // the user was told to keep the disk plugged in
 	working     int       // number of backups and tasks that run or wait for their turn
 	flushed     bool      // the disk contains everything that was written
-	released    time.Time // identifies the last holder whose writes were flushed; see held
+	released    time.Time // identifies the last holder whose writes were flushed; see usedByOthers
 
 	tasksFrom  time.Duration // on the clock; no task starts earlier
 	waited     time.Duration // how long the due task has waited for its turn
@@ -66,6 +66,8 @@ type target struct {
 	cancelTask context.CancelCauseFunc
 }
 
+// newTarget returns a target whose tasks begin after a delay. A disk counts as here if it is mounted. Other targets
+// count as here until an access fails to find them.
 func newTarget(d *Daemon, c targetPlan, at store) *target {
 	d.state.forgetReplaced(c)
 	t := &target{
@@ -93,7 +95,8 @@ func (t *target) isHere() bool {
 	return t.here
 }
 
-// primary returns the target whose second entry t is, or otherwise t.
+// primary returns t, unless t is the second entry that a target has during a change of the key. Then it returns that
+// target. See [targetPlan.Of].
 func (t *target) primary() *target {
 	first := find(t.daemon.current.Load().targets, func(x *target) bool { return x.config.Name == t.config.Of })
 	return cmp.Or(first, t)
@@ -134,7 +137,7 @@ func (t *target) hold() string {
 	if !t.config.Network {
 		return ""
 	}
-	return t.daemon.held.Load().(string)
+	return t.daemon.holdReason.Load().(string)
 }
 
 // lookForDisks starts the backups to disks that were plugged in, and stops those to disks that were unplugged.
@@ -152,6 +155,8 @@ func (d *Daemon) lookForDisks() {
 			continue
 		}
 		changed := t.lookFor(disks)
+
+		// Mount a new disk, unless the desktop does it first.
 		if t.appeared() {
 			time.AfterFunc(mountAfter, t.mount)
 		}
@@ -207,8 +212,8 @@ func (t *target) lastDoubt() time.Time {
 	return t.doubted
 }
 
-// inspect checks the restore programs in the background, even during a pause. Until it ends,
-// the disk is not safe to remove.
+// inspect checks the restore programs on a disk or in a folder, which someone may have changed. It works in the
+// background, even during a pause. Until it ends, the disk is not safe to remove.
 func (t *target) inspect() {
 	if t.config.Network || t.config.Of != "" || !t.isHere() {
 		return
@@ -224,7 +229,9 @@ func (t *target) inspect() {
 	}()
 }
 
-// look checks whether the folder of the target still exists, so that the status is up to date.
+// look checks whether a target that is a folder still exists and answers, so that the status is up to date. It does
+// nothing while another look runs, or shortly after one. It waits at most lookLimit, because a share may hang. The look
+// then continues in the background.
 func (t *target) look() {
 	if t.config.Disk != "" || t.config.Network || !t.looking.TryLock() {
 		return
@@ -270,8 +277,9 @@ func (t *target) setAnswers(answers bool) {
 	}
 }
 
-// verify compares the records of the jobs with the last listing of the target, which a command may have changed. The
-// state file needs no update, because the next service verifies it, too.
+// verify compares the records of the jobs with the last listing of the target, which a command may have changed. A job
+// whose last snapshot is gone makes a new backup. The state file needs no update, because the next service verifies it,
+// too.
 func (t *target) verify() {
 	// Read the records first. Otherwise, a backup that ends just now would be missing from the listing.
 	saved := make(map[*job]string)
@@ -314,8 +322,7 @@ func (t *target) setPresent(here bool) {
 	}
 }
 
-// lookFor updates whether the target's disk is mounted, and returns whether this has
-// changed.
+// lookFor records whether the target's disk is among the mounted disks, and reports whether this has changed.
 func (t *target) lookFor(disks []disk.Disk) bool {
 	i := slices.IndexFunc(disks, t.on)
 	t.mu.Lock()
@@ -332,6 +339,8 @@ func (t *target) lookFor(disks []disk.Disk) bool {
 	if t.here == before {
 		return false
 	}
+
+	// The disk has come or gone, so the messages about plugging and unplugging begin again.
 	t.told = false
 	t.flushed = true
 	t.pluggedInAt = time.Time{}
@@ -402,7 +411,7 @@ func (t *target) endUse() {
 	t.working--
 	idle := t.working == 0 && t.here
 	path := t.disk.Path
-	came := t.pluggedInAt
+	pluggedInAt := t.pluggedInAt
 	t.mu.Unlock()
 	if !idle || t.config.Disk == "" {
 		return
@@ -416,7 +425,10 @@ func (t *target) endUse() {
 	// The free space has changed.
 	t.daemon.lookForDisks()
 	held, _ := t.store().Held()
-	complete := !held && !came.IsZero() && t.savedSince(came) && !t.expectsWork()
+
+	// The user waits for a message only after plugging the disk in. It is due when all folders were saved since then,
+	// and nothing else needs the disk.
+	complete := !held && !pluggedInAt.IsZero() && t.savedSince(pluggedInAt) && !t.expectsWork()
 
 	t.mu.Lock()
 	// Other work may have begun meanwhile.
@@ -432,9 +444,9 @@ func (t *target) endUse() {
 	}
 }
 
-// held reports whether a command, the page or the S3 endpoint uses the disk. If one has ended since the last call, held
-// flushes the disk, and waits a moment for this.
-func (t *target) held() bool {
+// usedByOthers reports whether a command, the page or the S3 endpoint holds the disk: see [machine.Target.Hold]. If
+// such a use has ended since the last call, it flushes the disk, and waits a moment for this.
+func (t *target) usedByOthers() bool {
 	if t.config.Disk == "" || t.config.Of != "" {
 		return false
 	}
@@ -488,7 +500,7 @@ func (t *target) backsUp(within time.Duration) bool {
 
 // acquireSlot waits until a backup may run. While all slots are taken, it stops the backup that has run longest. That
 // backup writes a checkpoint, and continues in the slot for long backups. So small folders never wait until large ones
-// are complete.
+// are complete. long asks for that slot. The caller calls leave after the backup. ok is false if ctx ends first.
 func (t *target) acquireSlot(ctx context.Context, long bool) (leave func(), ok bool) {
 	room := t.slots
 	if long {
@@ -508,7 +520,8 @@ func (t *target) acquireSlot(ctx context.Context, long bool) (leave func(), ok b
 	}
 }
 
-// makeRoom stops the backup that has run longest, if it has run long enough.
+// makeRoom stops the backup that has run longest, if it has run long enough. forLong says whether to free the slot for
+// long backups, or an ordinary slot.
 func (t *target) makeRoom(forLong bool) {
 	age := shortBackup
 	if forLong {
@@ -534,7 +547,8 @@ func (t *target) makeRoom(forLong bool) {
 	}
 }
 
-// updateDiskRecord updates what r says about the disk of the target.
+// updateDiskRecord updates what r says about the disk of the target. The record of an absent disk stays as it is,
+// unless the disk was never seen. Then its absence counts from now.
 func (t *target) updateDiskRecord(r *targetRecord) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

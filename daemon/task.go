@@ -46,7 +46,8 @@ func (r *taskRecord) next() upkeep.Part {
 	return upkeep.Part{From: r.From}
 }
 
-// reached records the end of a run. well means that it found no damage in its part.
+// reached records that a run has examined a part. well means that it found no damage there. After a new part, the next
+// new part begins at its end. The result replaces the earlier findings within the part.
 func (r *taskRecord) reached(part upkeep.Part, well bool) {
 	r.Again = r.repeats()
 	if !r.Again {
@@ -79,6 +80,8 @@ func (t *target) record(task upkeep.Task) (r taskRecord) {
 			// A new target is checked soon.
 			r.Due = now + jitter(task.Every/10, 2)
 		}
+
+		// No task is due later than its interval plus the jitter of a tenth.
 		r.Due = min(r.Due, now+task.Every+task.Every/10)
 		all[task.Name] = r
 	})
@@ -120,7 +123,7 @@ func (t *target) tasksWait() bool {
 	return early && (t.config.Disk == "" || t.backsUp(0))
 }
 
-// dueTask returns the first task that is due within a time, and may run.
+// dueTask returns the first task that is due within a time. due is false if there is none, or if tasks cannot run now.
 func (t *target) dueTask(within time.Duration) (next upkeep.Task, due bool) {
 	for _, task := range t.tasks() {
 		if t.record(task).Due <= t.daemon.clock()+within {
@@ -175,18 +178,20 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 		log.Info("task stopped", zap.String("reason", e.Error))
 	default:
 		before := r.failed
-		soon := r.add(err)
+		retryDelay := r.add(err)
 		r.LastRun = now
 		e.Kind = TaskFailed
 		e.Error = r.Error
 		e.Hint = r.Hint
 		if r.Found {
+			// The task has worked and found damage, so it keeps its regular interval.
 			r.reached(result.Part, false)
 		} else {
-			wait = max(soon, result.Rest)
+			// Try again early, but not before the budget has paid for the downloads of this run.
+			wait = max(retryDelay, result.Rest)
 		}
 
-		// A check that fails repairs nothing.
+		// Keep reporting earlier damage, because a check that fails repairs nothing.
 		if before.Found && !r.Found {
 			before.Failures = r.Failures
 			r.failed = before
@@ -202,7 +207,8 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	t.daemon.events.publish(e)
 }
 
-// takeTurn reports whether a due task may run now. If so, the caller calls release afterwards.
+// takeTurn reports whether a due task may run now. If so, the caller calls release afterwards. Prunes and checks take
+// turns, because they need much memory. After turnPatience, a task runs without the turn.
 func (t *target) takeTurn(task upkeep.Task) (release func(), ok bool) {
 	if task.TakeTurn == nil {
 		return func() {}, true
@@ -210,6 +216,8 @@ func (t *target) takeTurn(task upkeep.Task) (release func(), ok bool) {
 	release, hasTurn := task.TakeTurn()
 
 	t.mu.Lock()
+
+	// runTasks asks once in lookEvery, so each call adds this time to the wait.
 	first := t.waited == 0
 	t.waited += lookEvery
 	mayRun := hasTurn || t.waited > turnPatience

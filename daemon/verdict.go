@@ -95,7 +95,7 @@ func (st Status) only(f FolderStatus) *Status {
 	return &st
 }
 
-// busyHeadline describes the running backup with the most time left.
+// busyHeadline describes the running backup with the most time left. busy is false if no backup is worth a mention.
 func busyHeadline(st *Status, now time.Time) (h Headline, busy bool) {
 	longest := time.Duration(-1)
 	for _, t := range st.Targets {
@@ -119,6 +119,8 @@ func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Dura
 		return Headline{State: "busy", Text: "Backing up " + b.Folder}, 0
 	}
 	h = Headline{State: "busy", Text: "Backing up: " + human.Of(p.Bytes, p.AllBytes)}
+
+	// An estimate needs the total size, and some seconds of progress.
 	if !p.Counted || p.Bytes <= 0 || now.Sub(b.began) < 2*shortTurn {
 		return h, 0
 	}
@@ -207,7 +209,8 @@ func savedAt(st *Status, folder string, now time.Time) (at time.Time, ok bool) {
 	return at, ok
 }
 
-// upToDate returns whether the folder is saved, except for busy files and the changes of the last minutes.
+// upToDate returns whether the folder is saved, except for busy files and the changes of the last minutes. Changes that
+// wait for a schedule do not count either. If the target is not here, no change may wait.
 func (b *BackupStatus) upToDate(here bool, now time.Time) bool {
 	switch {
 	case b.Saved.IsZero() || b.Failures > 0:
@@ -218,7 +221,8 @@ func (b *BackupStatus) upToDate(here bool, now time.Time) bool {
 	return b.Changed.IsZero() || now.Before(b.overdue) || b.Reason == "schedule"
 }
 
-// waitingHeadline says what the folder waits for.
+// waitingHeadline says what a folder that is not up to date waits for: a planned backup, an absent target, or the end
+// of a hold.
 func waitingHeadline(st *Status, folder string, now time.Time) Headline {
 	var next BackupStatus  // the first planned backup
 	var away *TargetStatus // the unplugged disk that was here last

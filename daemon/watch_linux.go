@@ -41,7 +41,7 @@ type watcher struct {
 	fs      *fsnotify.Watcher
 	dirs    map[string]inode // the watched directories, by their absolute paths
 	paths   map[inode]string // the reverse of dirs
-	most    int              // limit of len(dirs), so that other programs can watch directories, too
+	maxDirs int              // limit of len(dirs), so that other programs can watch directories, too
 	limited bool
 	device  uint64 // of root
 
@@ -86,7 +86,8 @@ func (w *watcher) checkMounts() {
 	}
 }
 
-// sync adds missing watches. It is called before each full scan.
+// sync makes the watches match the directories of the folder, and updates the status. It is called before each full
+// scan. If events were lost, it starts again with a new inotify instance.
 func (w *watcher) sync() {
 	if _, simulated := env.As[Env](); simulated {
 		w.folder.mu.Lock()
@@ -112,9 +113,10 @@ func (w *watcher) sync() {
 		return
 	}
 
-	w.most = w.quota()
+	w.maxDirs = w.quota()
 	w.findMounts()
 
+	// Walk the whole tree again, and then remove the watches that the walk has not reached.
 	before := w.dirs
 	w.dirs = make(map[string]inode, len(before))
 	clear(w.paths)
@@ -145,8 +147,8 @@ const (
 // watchLimit contains the system's limit of watches for each user. Tests replace it.
 var watchLimit = "/proc/sys/user/max_inotify_watches"
 
-// quota returns how many directories the watcher may watch. It leaves a quarter of the limit to other programs, such as
-// editors, which fail without watches.
+// quota returns how many directories the watcher may watch, next to those of the other folders. It leaves a quarter of
+// the limit to other programs, such as editors, which fail without watches.
 func (w *watcher) quota() int {
 	text, err := os.ReadFile(watchLimit)
 	limit, err2 := strconv.Atoi(strings.TrimSpace(string(text)))
@@ -313,6 +315,8 @@ func (w *watcher) handle(e fsnotify.Event) {
 	root, only := w.root, w.only
 	_, watched := w.dirs[path]
 	w.mu.Unlock()
+
+	// The folder is a single file, so ignore the other files in its directory.
 	if only != "" {
 		if name := filepath.Base(path); name == only || isLogOf(name, only) {
 			// The backup does not know the file by its name behind a symlink.
@@ -321,7 +325,7 @@ func (w *watcher) handle(e fsnotify.Event) {
 		return
 	}
 
-	// A new mode may have made a directory readable.
+	// Find out whether the path is a directory. It may be new, or a new mode may have made it readable.
 	dir := watched
 	if e.Has(fsnotify.Create) || (e.Has(fsnotify.Chmod) && !watched) {
 		info, err := os.Lstat(path)
@@ -336,11 +340,14 @@ func (w *watcher) handle(e fsnotify.Event) {
 		return
 	}
 
+	// The folder itself was moved, deleted or replaced, so the next scan must set up all watches again.
 	if path == root && e.Op != fsnotify.Chmod {
 		w.lost.Store(true)
 		w.folder.changed(everything, written)
 		return
 	}
+
+	// A new mode of a watched directory changes no watch.
 	if !watched || e.Op != fsnotify.Chmod {
 		w.rewatch(path, e.Has(fsnotify.Remove))
 	}
@@ -404,21 +411,24 @@ func (w *watcher) drop(dir string) {
 	delete(w.dirs, dir)
 }
 
-// add watches top and the directories below it, those near the top first. It watches
-// each directory before it lists it, so no new file is missed. The caller holds mu.
+// add watches top and the directories below it, those near the top first, until it reaches a limit. It watches each
+// directory before it lists it, so no new file is missed. The caller holds mu.
 func (w *watcher) add(top string) {
 	for queue := []string{top}; len(queue) > 0; queue = queue[1:] {
 		dir := queue[0]
-		if len(w.dirs) >= w.most {
+		if len(w.dirs) >= w.maxDirs {
 			w.limited = true
 			return
 		}
 		err := w.watchOne(dir)
+
+		// With this error, inotify reports that the user has no watches left.
 		if errors.Is(err, syscall.ENOSPC) {
 			w.limited = true
 			return
 		}
 		if err != nil {
+			// Log only the errors that the backup will not meet itself.
 			backupReports := errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) ||
 				errors.Is(err, os.ErrPermission)
 			if !backupReports && !errors.Is(err, errSecondPath) {
@@ -449,6 +459,8 @@ func (w *watcher) watchOne(dir string) error {
 		}
 		w.forget(old)
 	}
+
+	// Another directory had this path before.
 	if old, watched := w.dirs[dir]; watched && old != id {
 		w.forget(dir)
 	}
@@ -496,7 +508,8 @@ func isZFSControl(dir string) bool {
 	return err == nil && osfs.IsZFSControl(osfs.ZFSControl, names)
 }
 
-// list appends to queue the directories in dir that need a watch.
+// list appends to queue the directories in dir that need a watch. It leaves out network disks, excluded directories,
+// snapshots of file systems, and other file systems if the backup skips them.
 func (w *watcher) list(dir string, queue []string) []string {
 	f, err := os.Open(dir)
 	if err != nil {

@@ -74,12 +74,16 @@ func (w *watcher) read(t *treeWatch) {
 	for {
 		var n uint32
 		err := windows.GetOverlappedResult(t.dir, &t.request, &n, true)
+
+		// Windows reports in both ways that the changes did not fit into the buffer.
 		overflowed := errors.Is(err, windows.ERROR_NOTIFY_ENUM_DIR) || (err == nil && n == 0)
 		if overflowed {
 			w.folder.overflowed()
 			err, n = nil, 0
 		}
 
+		// The buffer has a chain of entries, whose last one has the offset 0. Names are in UTF-16, with lengths in
+		// bytes.
 		for at := uint32(0); err == nil && at < n; {
 			e := (*windows.FileNotifyInformation)(unsafe.Add(unsafe.Pointer(&t.buffer), at))
 			w.handle(t, windows.UTF16ToString(unsafe.Slice(&e.FileName, e.FileNameLength/2)), e.Action)
