@@ -35,6 +35,8 @@ type activityLine struct {
 	Report  report.Report
 }
 
+// activity shows the past events by day, the newest first. It ends with the day that reaches shownLines. Backups of the
+// same changes to several targets share a line.
 func (w *Web) activity(*http.Request) (page, error) {
 	var days [][]activityLine
 	n := 0
@@ -72,6 +74,8 @@ func (l activityLine) sameBackup(later activityLine) bool {
 // describe returns the line for an event of [Service.Activity].
 func describe(e daemon.Event, now time.Time) activityLine {
 	l := activityLine{Time: e.Time.In(calendar.Zone()).Format("15:04"), Text: e.Result, Tone: "ok"}
+
+	// The day is the usual text for a moment, without its time.
 	l.Day = strings.TrimSuffix(human.When(e.Time, now), " "+l.Time)
 
 	switch e.Kind {
@@ -140,6 +144,8 @@ func (w *Web) changes(r *http.Request) (page, error) {
 		}
 	}
 
+	// kind describes one list of paths for the template. Its links lead to the backup at the time in, so deleted files
+	// link to the previous backup.
 	kind := func(name string, paths []string, in time.Time) any {
 		n := min(len(paths), shownPaths)
 		return map[string]any{"Name": name, "Paths": paths[:n], "More": len(paths) - n, "In": p.Then(in)}

@@ -46,12 +46,13 @@ func NewAlone(ctx context.Context, c AloneConfig) *Alone {
 		ctx:      ctx,
 		idle:     newIdleTimer(IdleLimit, func() { end(ErrIdle) }),
 		leave:    c.Leave,
-		left:     func() { end(errLeft) },
+		onLeft:   func() { end(errLeft) },
 		mayStart: func() error { return nil },
 		flow:     c.Flow,
 	}
 	z.face = startFace(ctx, c.Flow, z.idle, c.Log)
 
+	// The page has only the routes of the wizard, and its first view leads to the flow.
 	routes := z.routes()
 	routes["GET /{$}"] = func(rw http.ResponseWriter, r *http.Request) error {
 		z.showNext(rw, r)

@@ -28,6 +28,8 @@ type backupPath struct {
 // onDrive matches a path of Windows, such as D:\Photos.
 var onDrive = regexp.MustCompile(`^[A-Za-z]:([/\\]|$)`)
 
+// parseBackupPath reads and checks the fields "machine", "path" and "at" of a form. "at" is a day, a time in the format
+// of RFC 3339, or empty.
 func parseBackupPath(form url.Values) (p backupPath, err error) {
 	p.Machine = form.Get("machine")
 	p.Path = form.Get("path")
@@ -50,11 +52,12 @@ func parseBackupPath(form url.Values) (p backupPath, err error) {
 		return p, &pageError{http.StatusBadRequest, "This is not a date.", ""}
 	}
 
+	// Check here that the path can be expanded, so that the method whole cannot fail.
 	_, err = config.Expand("/", p.Path)
 	return p.To(p.Path), err
 }
 
-// whole returns the path on this machine.
+// whole returns the absolute path on this machine, with "~" expanded.
 func (p backupPath) whole() string {
 	whole, _ := config.Expand("/", p.Path) // parseBackupPath has checked it
 	return whole
@@ -65,7 +68,8 @@ func (p backupPath) Link(view string, more ...any) string {
 	return link(view, append([]any{"machine", p.Machine, "path", p.Path, "at", p.At}, more...)...)
 }
 
-// To returns another path at the same time.
+// To returns another path at the same time. It gives an absolute path the form of a folder's name, such as
+// "~/Documents".
 func (p backupPath) To(path string) backupPath {
 	if filepath.IsAbs(path) {
 		path = filepath.ToSlash(config.FolderName(path))
@@ -87,7 +91,7 @@ func (p backupPath) Up() backupPath {
 // Name returns the last part of the path, for the user.
 func (p backupPath) Name() string { return path.Base(home(p.Path)) }
 
-// Way returns the folders from top, a path on this machine, down to p.
+// Way returns the breadcrumbs of p: the folders from top, a path on this machine, down to p.
 func (p backupPath) Way(top string) (all []backupPath) {
 	for ; p.Path != "." && p.Path != "/" && len(p.whole()) >= len(top); p.Path = path.Dir(p.Path) {
 		all = append([]backupPath{p}, all...)
@@ -156,6 +160,7 @@ func (v version) open(ctx context.Context) (f *io.SectionReader, kind string, er
 		return nil, "", err
 	}
 
+	// DetectContentType looks at no more than 512 bytes.
 	head, err := io.ReadAll(io.NewSectionReader(f, 0, 512))
 	return f, http.DetectContentType(head), err
 }

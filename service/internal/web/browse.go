@@ -181,7 +181,8 @@ func (b *restoreView) listTop(h *history.History) {
 	}
 }
 
-// listFolder lists what a folder contained, and what was deleted from it before.
+// listFolder lists what a folder contained, and what was deleted from it before. It also finds the previous and the
+// next backup, for the links to them.
 func (b *restoreView) listFolder(ctx context.Context, h *history.History) error {
 	v, err := h.At(ctx, b.whole(), b.At)
 	if err != nil {
@@ -208,6 +209,7 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 		})
 	}
 
+	// The backups are sorted by time, so the last older one is the previous, and the first newer one is the next.
 	var older []*snapshot.Snapshot
 	for _, s := range v.In.Backups {
 		switch {
@@ -264,13 +266,16 @@ func children(ctx context.Context, h *history.History, s *snapshot.Snapshot, dir
 	return all, err
 }
 
-// listDeleted lists the entries of a folder in older backups whose names are not known, the last deleted first. It
-// skips backups that it cannot read.
+// listDeleted adds the deleted entries of the folder v to b.Deleted, the last deleted first. These are its entries in
+// the older backups whose names are not in known, which has the names that the view already shows. It skips backups
+// that it cannot read, and stops at deletedTime or maxDeleted.
 func (b *restoreView) listDeleted(
 	ctx context.Context, v history.Version, older []*snapshot.Snapshot, known map[string]bool,
 ) {
 	ctx, cancel := context.WithTimeout(ctx, deletedTime)
 	defer cancel()
+
+	// listed is the version of the folder that was listed last, and later is the time of the backup after s.
 	listed := v.Entry
 	later := v.Time
 	for _, s := range slices.Backward(older) {
@@ -281,7 +286,9 @@ func (b *restoreView) listDeleted(
 
 		var all []*snapshot.Child
 		dir, err := v.In.Repo(s).Stat(ctx, s, v.Inside)
-		if err == nil && (dir.Size != listed.Size || !dir.ModTime.Equal(listed.ModTime)) { // a deletion changes these
+
+		// A deletion changes the size or the time of the folder, so an equal folder need not be listed again.
+		if err == nil && (dir.Size != listed.Size || !dir.ModTime.Equal(listed.ModTime)) {
 			all, _ = children(ctx, v.In, s, v.Inside)
 			listed = dir
 		}
@@ -333,6 +340,8 @@ func (w *Web) file(r *http.Request) (page, error) {
 	}
 	b.Times = human.Moments(times, time.Now())
 
+	// The versions are sorted with the newest first. Choose the newest version that is not after the requested time. If
+	// there is no such version, choose the newest of all.
 	until, err := time.Parse(time.RFC3339Nano, r.FormValue("version"))
 	if err != nil {
 		until = p.At
@@ -350,6 +359,7 @@ func (w *Web) file(r *http.Request) (page, error) {
 		return view, nil
 	}
 
+	// Read the beginning of the file for the preview.
 	f, kind, err := version{backupPath: p, Version: v}.open(r.Context())
 	if err != nil {
 		return page{}, err
@@ -387,6 +397,7 @@ func (b *fileView) findNeighbours(ctx context.Context, h *history.History) {
 		folder.add(item{backupPath: b.To(path.Join(b.Up().Path, e.Name)), Entry: e.Entry})
 	}
 
+	// The neighbours are in the same group of the view, such as the photos. Number counts from 1.
 	all := *folder.group(b.item)
 	b.Number = 1 + slices.IndexFunc(all, func(i item) bool { return i.Path == b.Path })
 	b.Of = len(all)

@@ -79,7 +79,8 @@ func startFolders() []localFolder {
 	return all
 }
 
-// wayTo returns the folders from the nearest start down to dir.
+// wayTo returns the breadcrumbs of dir: the folders from the nearest of the starts down to dir. Outside all starts,
+// they begin at the root.
 func wayTo(dir string, starts []localFolder) []localFolder {
 	var way []localFolder
 	for {
@@ -143,7 +144,8 @@ func subfolders(dir string) ([]localFolder, error) {
 	return all, err
 }
 
-// chooseFolder handles the form of a folder chooser. It returns the answer, or nil if the question stays open.
+// chooseFolder handles the form of a folder chooser. It returns the answer, or nil if the question stays open. The
+// draft has what the user has entered so far.
 func chooseFolder(form url.Values, kind ask.Kind, before draft) (ask.Answer, draft, error) {
 	d := draft{folder: before.folder, texts: []string{strings.TrimSpace(form.Get("value"))}}
 	for _, value := range form["pick"] {
@@ -152,6 +154,8 @@ func chooseFolder(form url.Values, kind ask.Kind, before draft) (ask.Answer, dra
 		}
 	}
 
+	// The buttons that open or make a folder keep the question open. If only one folder is asked for, the open folder
+	// also becomes the typed path.
 	enter := func(dir string) {
 		d.folder = dir
 		if kind == ask.Folder {
@@ -170,6 +174,7 @@ func chooseFolder(form url.Values, kind ask.Kind, before draft) (ask.Answer, dra
 		return nil, d, err
 	}
 
+	// The user has submitted the form. The answer is the typed path, after the ticked folders if several are asked for.
 	answer := append(ask.Answer{}, d.picked...)
 	if kind == ask.Folder {
 		answer = nil

@@ -14,7 +14,8 @@ import (
 	"coffer/internal/errhint"
 )
 
-// face is the [ask.Face] for one run of a flow. It has all state, so a reload or another tab shows the same screen.
+// face is the [ask.Face] for one run of a flow. A flow is a dialogue, such as the setup, and its face shows the
+// questions and messages. The face has all state, so a reload or another tab shows the same screen.
 type face struct {
 	idle   *idleTimer
 	cancel context.CancelFunc
@@ -74,7 +75,8 @@ type answered struct {
 	back  bool
 }
 
-// startFace runs flow until it returns. The flow gets a context that ends with ctx.
+// startFace runs flow in a new goroutine, and returns its face. The flow gets a context that ends with ctx. The idle
+// timer is held while the flow works.
 func startFace(ctx context.Context, flow ask.Flow, idle *idleTimer, log *zap.Logger) *face {
 	ctx, cancel := context.WithCancel(ctx)
 	f := &face{
@@ -131,6 +133,7 @@ func (f *face) show(s screen) {
 	f.moved = make(chan struct{})
 }
 
+// finish shows the last screen, with the result of the flow and the warnings of its earlier screens.
 func (f *face) finish(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -162,12 +165,14 @@ func (f *face) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
 	}
 }
 
-// open shows a question.
+// open shows a question. It returns the ID of the screen, and the channel that will get the reply.
 func (f *face) open(q ask.Screen) (id string, replies <-chan reply) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
 	s := screen{Question: &q, Steps: q.Steps, Step: q.Step, Told: f.screen.Told, draft: firstDraft(q.Question)}
+
+	// If the question returns after a mistake, show its messages and the user's input again.
 	if q.Mistake != nil && q.Title == f.last.title {
 		s.Told = f.last.told.then(s.Told)
 		s.draft = f.last.draft

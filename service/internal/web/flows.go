@@ -35,6 +35,7 @@ func (w *Web) newWizard(ctx context.Context) *wizard {
 	return z
 }
 
+// checkSession returns an error if the session is too old to start a flow: see flowWindow.
 func (w *Web) checkSession() error {
 	if time.Since(w.access.signedInAt()) >= flowWindow {
 		return errOldSession
@@ -52,6 +53,7 @@ type flowButton struct {
 func (w *Web) button(command string) *flowButton {
 	command = strings.TrimPrefix(command, "sudo ")
 	for _, o := range w.config.Flows {
+		// The command must be that of the flow. It may have arguments only if the flow asks for them itself.
 		rest, named := strings.CutPrefix(command, "coffer "+o.Command)
 		arguments, spaced := strings.CutPrefix(rest, " ")
 		asksForThem := spaced && o.Arguments != nil && o.Arguments.MatchString(arguments)
@@ -104,7 +106,8 @@ func (w *Web) watched(o ask.Offer) ask.Flow {
 	}
 }
 
-// witness is the face of a flow in the service.
+// witness is the face of a flow in the service. It passes all calls on, and alerts the owner if the flow shows a secret
+// or changes a target.
 type witness struct {
 	ask.Face
 	service Service
@@ -127,6 +130,7 @@ func (w *witness) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
 	return answer, err
 }
 
+// reportSecret alerts the owner, once in each flow.
 func (w *witness) reportSecret(what string) {
 	if !w.shown {
 		w.shown = true
@@ -134,6 +138,7 @@ func (w *witness) reportSecret(what string) {
 	}
 }
 
+// checkTargets alerts the owner if the targets in the settings file have changed since the last call.
 func (w *witness) checkTargets() {
 	now := targetsOf(w.service.Machine().File)
 	if now != w.targets {

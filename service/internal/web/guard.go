@@ -101,6 +101,7 @@ func (a *access) inSession(next http.Handler) http.Handler {
 			rw.Header().Set(processHeader, a.process)
 			next.ServeHTTP(rw, r)
 		case r.Header.Get("Sec-Fetch-Dest") == "empty" || r.Method != http.MethodGet:
+			// The request comes from a script or a form. Only a visit to an address gets the login page.
 			http.Error(rw, "not signed in", http.StatusUnauthorized)
 		default:
 			showLogin(rw, http.StatusUnauthorized, nil)

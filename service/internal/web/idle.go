@@ -43,6 +43,7 @@ func (t *idleTimer) end() {
 // countClicks holds the timer during each request of the user. The requests of the script do not count.
 func (t *idleTimer) countClicks(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		// Browsers send the destination "empty" with the requests of scripts.
 		polls := strings.HasSuffix(r.URL.Path, "/events") || r.URL.Path == "/flow/live"
 		if !polls && r.Header.Get("Sec-Fetch-Dest") != "empty" {
 			t.begin()

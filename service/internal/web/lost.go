@@ -23,7 +23,8 @@ func (w *Web) lossFolder(r *http.Request) (config.Folder, error) {
 	return folders[i], nil
 }
 
-// putBackLost restores the files of a folder's open loss.
+// putBackLost restores the files of a folder's open loss. A loss is a mass deletion, or damage as by ransomware. It is
+// open until the files are back, or the user accepts it.
 func (w *Web) putBackLost(r *http.Request) (page, error) {
 	f, err := w.lossFolder(r)
 	if err != nil {
@@ -77,7 +78,8 @@ func (w *Web) putBackLost(r *http.Request) (page, error) {
 // acceptTime is how long the page waits for the backup that accepts a loss. A large folder may take longer.
 const acceptTime = 5 * time.Second
 
-// accept closes the loss of a folder, because the user has deleted its files on purpose.
+// accept closes the loss of a folder, because the user has deleted its files on purpose. A backup records this answer.
+// It is enough if one target saves it, or if the backup still runs after acceptTime.
 func (w *Web) accept(r *http.Request) error {
 	f, err := w.lossFolder(r)
 	if err != nil {

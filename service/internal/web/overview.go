@@ -37,7 +37,7 @@ func (w *Web) overview(*http.Request) (page, error) {
 		b.Others = append(b.Others, daemon.Problem{Minor: true, Text: human.Sentence(f.Text), Hint: f.Fix})
 	}
 
-	// The reason gets a line of its own.
+	// Split the text of a problem, so that its reason gets a line of its own.
 	if h := &b.Headline; h.State == "problem" {
 		b.First = st.Problems[0]
 		separator := ": "
@@ -75,6 +75,7 @@ func (w *Web) start(ctx context.Context, q daemon.BackupRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 
+	// The first event ends the wait. So an error counts only if the wait has not ended.
 	_, err := w.config.Service.Backup(ctx, q, func(daemon.Event) { cancel() })
 	if ctx.Err() == nil {
 		return err

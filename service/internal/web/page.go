@@ -296,6 +296,7 @@ var icons = map[string]template.HTML{
 
 // icon draws an icon next to a text, so it is hidden from screen readers.
 func icon(name string) (template.HTML, error) {
+	// A RAW photo has the icon of a photo.
 	body, ok := icons[strings.Replace(name, "raw", "photo", 1)]
 	if !ok {
 		return "", fmt.Errorf("no icon %q", name)

@@ -142,6 +142,8 @@ const jpegStart = "\xff\xd8"
 
 // findJPEG returns the offset of the first small JPEG, or of the largest JPEG, inside the beginning of a file. It
 // returns 0 if there is none. It reads only headers.
+//
+// The search begins at offset 1, because a JPEG at offset 0 is the photo itself.
 func findJPEG(head []byte, thumbnail bool) (best int) {
 	const maxHeaders = 16 // a hostile file may have millions
 
@@ -178,12 +180,15 @@ func jpegEnd(segments []byte) int {
 		restart := marker >= 0xd0 && marker <= 0xd7
 		switch {
 		case segments[at] != 0xff, marker == 0x00, marker == 0xff, restart:
+			// These are bytes of the picture, padding, or markers without a length.
 			at++
 		case marker == 0xd9:
+			// This is the marker "end of image".
 			return at + 2
 		case at+4 > len(segments):
 			return 0
 		default:
+			// Skip the marker and its segment, which begins with its length.
 			at += 2 + int(binary.BigEndian.Uint16(segments[at+2:]))
 		}
 	}
@@ -198,6 +203,8 @@ func jpegHeader(orientation byte) []byte {
 		tiff    = "MM\x00*\x00\x00\x00\x08\x00\x01"  // one entry follows
 		entry   = "\x01\x12\x00\x03\x00\x00\x00\x01" // Orientation, one number of 16 bits
 	)
+
+	// The value of the entry is padded to four bytes. Four more zeros say that no further list of entries follows.
 	return append([]byte(jpegStart+segment+tiff+entry), 0, orientation, 0, 0, 0, 0, 0, 0)
 }
 

@@ -59,13 +59,15 @@ func (b *restoredView) noteOwners(all []report.NewOwner) {
 	}
 }
 
-// putBack restores files and folders. One undo reverses all of them.
+// putBack restores the picked files and folders, and shows the result. One undo reverses all of them. If one of several
+// fails, the others are still restored.
 func (w *Web) putBack(r *http.Request) (page, error) {
 	all, err := w.picked(r)
 	if err != nil {
 		return page{}, err
 	}
 
+	// Restores with the same Command are undone together.
 	o := history.RestoreOptions{Command: rand.Text()}
 	if to := typed(r, "to"); to != "" {
 		dir, _ := os.UserHomeDir() // the settings need it, too
@@ -101,6 +103,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	}
 	b.Gaps = report.Distinct(b.Gaps)
 
+	// Sum up the result in one sentence. Undo is false here if the restore has changed nothing.
 	what := all[0].Name() + " is"
 	as := human.When(all[0].Time, time.Now())
 	many := len(all) > 1
@@ -128,6 +131,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	return page{Name: "restored", Title: "Restored", Body: b}, nil
 }
 
+// undo reverses the last restore. If some files cannot be reverted, the error names the first.
 func (w *Web) undo(*http.Request) error {
 	_, stay, err := history.Undo(w.config.Machine())
 	switch {
@@ -155,6 +159,7 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 	}
 
 	for _, v := range all {
+		// Refuse an SQLite database that is incomplete without its log, unless the log is downloaded, too.
 		isLog := func(o version) bool { return o.Path == v.Path+"-wal" || o.Path == v.Path+"-journal" }
 		if err := v.Whole(ctx); err != nil && !slices.ContainsFunc(all, isLog) {
 			return &pageError{http.StatusConflict, human.Sentence(err.Error()), ""}
@@ -163,6 +168,8 @@ func (w *Web) download(rw http.ResponseWriter, r *http.Request) error {
 
 	v := all[0]
 	defer v.In.Target.Hold()()
+
+	// An archive of several items gets the name of their folder.
 	if len(all) > 1 {
 		v.backupPath = v.Up()
 	}
@@ -241,7 +248,7 @@ func planZip(ctx context.Context, all []version) (zipPlan, error) {
 	return archive, nil
 }
 
-// write writes the archive while it reads the files.
+// write writes the archive while it reads the files. If files may be missing or old, it adds gapsFile.
 func (a zipPlan) write(ctx context.Context, out io.Writer) error {
 	z := zip.NewWriter(out)
 	z.RegisterCompressor(zip.Deflate, func(w io.Writer) (io.WriteCloser, error) {

@@ -86,7 +86,7 @@ func (v *screenView) addQuestion() {
 	}
 }
 
-// addResult adds the last screen of f, which the user has then seen.
+// addResult adds the last screen of f to v, and records that the user has seen it.
 func (z *wizard) addResult(v *screenView, f *face) {
 	z.mu.Lock()
 	defer z.mu.Unlock()
@@ -96,12 +96,16 @@ func (z *wizard) addResult(v *screenView, f *face) {
 
 	r := resultOf(v.err)
 	r.Leave = z.mayLeave(v.screen)
-	if v.err == nil && z.left != nil {
+
+	// Only the page of the setup has onLeft. That page ends when the user leaves it.
+	if v.err == nil && z.onLeft != nil {
 		r.Text = "To come back here later, open coffer from your menu."
 	}
-	if z.stayed != nil {
+
+	// The user has tried to leave for the backups, and this has failed.
+	if z.leaveErr != nil {
 		r = result{Title: "coffer cannot show your backups", Icon: "problem", Tone: "bad", Leave: true, Again: r.Skip}
-		r.Failures = []*message{messageOf(z.stayed)}
+		r.Failures = []*message{messageOf(z.leaveErr)}
 	}
 	v.Result = r
 }

@@ -38,6 +38,7 @@ func (w *Web) edit(fn change, next string) handler {
 		witness := &witness{service: w.config.Service, targets: targetsOf(m.File)}
 		defer witness.checkTargets()
 
+		// The change drops the user's comments from the file, so the next view says where they are kept.
 		if text, _ := os.ReadFile(m.File); config.HasComments(string(text)) {
 			next = "/settings?done=comments"
 		}
@@ -56,6 +57,7 @@ func (w *Web) reload(err error) error {
 	return nil
 }
 
+// settings shows the settings as they are in the file.
 func (w *Web) settings(*http.Request) (page, error) {
 	m := w.config.Machine()
 	u, err := config.LoadUser(m.File)
@@ -68,6 +70,7 @@ func (w *Web) settings(*http.Request) (page, error) {
 		rules = append([]config.KeepRule{{Keep: u.Keep}}, rules...) // the user wrote this rule into the file
 	}
 
+	// Split the description of the rules into its periods. The summary shows only the last one, which is the longest.
 	keep := strings.Split(strings.Replace(u.Keep.String(), " then ", " ", 1), ", ")
 	return page{Name: "settings", Title: "Settings", Body: map[string]any{
 		"File":     config.FolderName(m.File),
@@ -90,6 +93,7 @@ func keyFlows(m *machine.Machine) []string {
 	return append(commands, "coffer friends join")
 }
 
+// changeSettings changes one setting. The fields "name" and "value" of the form say which, and how.
 func changeSettings(r *http.Request, m *machine.Machine) error {
 	name, value := r.FormValue("name"), r.FormValue("value")
 	rule := slices.IndexFunc(config.KeepRules, func(k config.KeepRule) bool { return k.Name == value })
@@ -100,6 +104,7 @@ func changeSettings(r *http.Request, m *machine.Machine) error {
 		case name == "when":
 			u.Schedule = nil
 		case name == "metered":
+			// The form asks whether to back up on metered networks, but the setting says whether to wait there.
 			u.Power.Metered = new(value != "yes")
 		case name == "keep" && rule >= 0: // otherwise, the user has chosen the rule in the file
 			u.Keep = config.KeepRules[rule].Keep
@@ -129,6 +134,8 @@ type subfolder struct {
 	Saved bool // it is backed up already
 }
 
+// chooseFolders shows the subfolders that the user can add to the backups. It measures their sizes for at most
+// sizeTime.
 func (w *Web) chooseFolders(r *http.Request) (page, error) {
 	dir, err := parseBackupPath(url.Values{"path": {cmp.Or(r.FormValue("path"), "~")}})
 	if err != nil {
@@ -213,6 +220,7 @@ func namedFolder(r *http.Request, u *config.User) (int, error) {
 	return i, nil
 }
 
+// skipForm shows the patterns of the files that a folder leaves out. After a mistake, it shows what the user typed.
 func (w *Web) skipForm(r *http.Request) (page, error) {
 	u := w.config.Machine().Settings
 	i, err := namedFolder(r, u)
@@ -224,6 +232,7 @@ func (w *Web) skipForm(r *http.Request) (page, error) {
 	return page{Name: "skip", Title: "Leave files out", Body: body}, nil
 }
 
+// skip replaces the patterns of the files that a folder leaves out. It refuses a pattern that would have no effect.
 func skip(r *http.Request, m *machine.Machine) error {
 	i, err := namedFolder(r, m.Settings)
 	if err != nil {

@@ -48,7 +48,8 @@ type transcript struct {
 	Dropped  int // messages and lines that had no room
 }
 
-// tell adds a line of [ask.Face.Tell].
+// tell adds a line of [ask.Face.Tell]. An indented line without a mark continues the last message. Any other line
+// begins a new one.
 func (t transcript) tell(line string) transcript {
 	text := strings.TrimSpace(line)
 	if text == "" {

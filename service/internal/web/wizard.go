@@ -38,8 +38,8 @@ type wizard struct {
 	// leave returns the address of the backups, for the last screen.
 	leave func(context.Context) (link string, err error)
 
-	// left is called when a browser has got that address. It is nil in the service, where the user can always leave.
-	left func()
+	// onLeft is called when a browser has got that address. It is nil in the service, where the user can always leave.
+	onLeft func()
 
 	// mayStart returns an error if the session must not start a flow.
 	mayStart func() error
@@ -47,11 +47,11 @@ type wizard struct {
 	// button finds the flow that a hint names.
 	button func(command string) *flowButton
 
-	mu     sync.Mutex
-	flow   ask.Flow // the last one that was started
-	face   *face    // nil before the first flow
-	seen   bool     // a browser has shown the last screen
-	stayed error    // why leave has failed
+	mu       sync.Mutex
+	flow     ask.Flow // the last one that was started
+	face     *face    // nil before the first flow
+	seen     bool     // a browser has shown the last screen
+	leaveErr error    // why leave has failed
 }
 
 // start runs flow, unless another one is running.
@@ -73,7 +73,7 @@ func (z *wizard) start(flow ask.Flow) error {
 	z.flow = flow
 	z.face = startFace(z.ctx, flow, z.idle, z.log)
 	z.seen = false
-	z.stayed = nil
+	z.leaveErr = nil
 	return nil
 }
 
@@ -131,6 +131,7 @@ func (z *wizard) showNext(rw http.ResponseWriter, r *http.Request) {
 	z.access.redirect(rw, r, "/flow")
 }
 
+// show sends the current screen of a flow as a whole page.
 func (z *wizard) show(rw http.ResponseWriter, r *http.Request, f *face) error {
 	s, _ := f.now()
 	v := liveView(s)
@@ -219,12 +220,13 @@ func (z *wizard) answer(rw http.ResponseWriter, r *http.Request, f *face) error 
 	return nil
 }
 
-// readAnswer returns the answer in a form, or nil if the question of s stays open.
+// readAnswer returns the answer in a form, or nil if the question of s stays open. entered is what the form shows if
+// the question returns. It never contains a hidden text, such as a password.
 func readAnswer(form url.Values, s screen) (answer ask.Answer, entered draft, mistake error) {
 	q := s.Question.Question
 	switch {
 	case q.Choices != nil:
-		// A flow trusts its own values, and a disk may be gone.
+		// Accept only a choice that is offered now. A flow trusts its own values, and a disk may be gone.
 		value := unescaped(form.Get("value"))
 		if value == "" || !slices.ContainsFunc(q.Choices(), func(c ask.Choice) bool { return c.Value == value }) {
 			return nil, draft{}, errors.New("this choice is no longer there")
@@ -275,22 +277,23 @@ func (z *wizard) sendOn(rw http.ResponseWriter, r *http.Request, f *face) error 
 
 	link, err := z.leave(r.Context())
 	z.mu.Lock()
-	z.stayed = err
+	z.leaveErr = err
 	z.mu.Unlock()
 
 	switch {
 	case err != nil || r.Context().Err() != nil:
 		z.access.redirect(rw, r, "/flow")
-	case z.left == nil:
+	case z.onLeft == nil:
 		z.access.redirect(rw, r, link)
 	default:
+		// This is the page of the setup. The backups are at another port, and this page ends now.
 		showOnward(rw, link)
-		z.left()
+		z.onLeft()
 	}
 	return nil
 }
 
 // mayLeave reports whether the last screen has the button "Show my backups". A setup that has failed has no backups.
 func (z *wizard) mayLeave(s screen) bool {
-	return z.left == nil || s.err == nil || errors.Is(s.err, ask.ErrGaps) || errors.Is(s.err, ask.ErrLeave)
+	return z.onLeft == nil || s.err == nil || errors.Is(s.err, ask.ErrGaps) || errors.Is(s.err, ask.ErrLeave)
 }
