@@ -41,11 +41,11 @@ type endpointRunner struct {
 	log     *zap.Logger
 	mover   *mover
 
-	mu    sync.Mutex
-	now   *endpoint // the endpoint that should run; nil: none
-	end   func()    // stops the running endpoint; then run starts the new one
-	fault error     // the fault in the newest settings, if any
-	other error     // not nil: another machine's endpoint uses the target
+	mu            sync.Mutex
+	active        *endpoint // the endpoint that should run; nil: none
+	stopServing   func()    // stops the running endpoint; then run starts the new one
+	fault         error     // the fault in the newest settings, if any
+	otherEndpoint error     // not nil: another machine's endpoint uses the target
 }
 
 // endpoint is an S3 endpoint and the settings that it was started with.
@@ -59,7 +59,7 @@ type endpoint struct {
 	moved    atomic.Bool // its objects may be at another location now
 }
 
-// problems returns what the user should know.
+// problems returns why the endpoint does not work, which of its objects are damaged, and the problems of a move.
 func (runner *endpointRunner) problems() (all []daemon.Problem) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
@@ -71,18 +71,18 @@ func (runner *endpointRunner) problems() (all []daemon.Problem) {
 
 	if runner.fault != nil {
 		add("endpoint", "the S3 endpoint does not work: its settings have a fault", runner.fault, "coffer config edit")
-	} else if runner.now != nil && runner.other != nil {
-		add("endpoint", "the S3 endpoint does not work", runner.other,
+	} else if runner.active != nil && runner.otherEndpoint != nil {
+		add("endpoint", "the S3 endpoint does not work", runner.otherEndpoint,
 			`To use no endpoint here, run "coffer s3 off". `+
 				`To stop the other one, and continue with its objects here: coffer s3 on`)
-	} else if runner.now != nil {
-		all = runner.now.health.problems(runner.now.target)
+	} else if runner.active != nil {
+		all = runner.active.health.problems(runner.active.target)
 	}
-	if runner.now == nil {
+	if runner.active == nil {
 		return all
 	}
 
-	damage := runner.now.Damage()
+	damage := runner.active.Damage()
 	if lost := damage.Lost; len(lost) > 0 {
 		first := fmt.Sprintf("%q", lost[0])
 		if len(lost) > 1 {
@@ -90,13 +90,14 @@ func (runner *endpointRunner) problems() (all []daemon.Problem) {
 		}
 		add("objects", "objects of the S3 endpoint are lost or damaged", first, "To list them: coffer check --quick")
 	} else if len(damage.Foreign) > 0 {
-		add("objects", "the S3 endpoint has files that it cannot read", fmt.Sprintf("at %q", runner.now.target.Name),
+		add("objects", "the S3 endpoint has files that it cannot read", fmt.Sprintf("at %q", runner.active.target.Name),
 			"To list them: coffer check --quick")
 	}
-	return append(all, runner.mover.problems(runner.now)...)
+	return append(all, runner.mover.problems(runner.active)...)
 }
 
-// epoch implements [objects.Epoch] for a target.
+// epoch returns the [objects.Epoch] of e, which confirms its claim: the record at the target that says which process
+// may write objects. The function also notes each result for the status, and wakes the mover if the objects have moved.
 func (runner *endpointRunner) epoch(e *endpoint) objects.Epoch {
 	return func(ctx context.Context) (first, number uint64, err error) {
 		first, number, err = e.claim.Epoch(ctx)
@@ -104,12 +105,12 @@ func (runner *endpointRunner) epoch(e *endpoint) objects.Epoch {
 		defer runner.mu.Unlock()
 
 		// After a takeover, the mover may have leftovers to delete.
-		if runner.other != nil && err == nil {
+		if runner.otherEndpoint != nil && err == nil {
 			runner.mover.wake()
 		}
-		runner.other = nil
+		runner.otherEndpoint = nil
 		if errors.Is(err, machine.ErrOtherEndpoint) {
-			runner.other = err
+			runner.otherEndpoint = err
 			err = fmt.Errorf("%w: %w", objects.ErrEpoch, err)
 		}
 		if errors.Is(err, machine.ErrMoved) {
@@ -135,7 +136,7 @@ func lockScope(stateDir string) string {
 }
 
 func newEndpointRunner(m *machine.Machine, p *ports, reg prometheus.Registerer, mover *mover) *endpointRunner {
-	runner := &endpointRunner{ports: p, log: m.Log.Named("s3"), end: func() {}, mover: mover}
+	runner := &endpointRunner{ports: p, log: m.Log.Named("s3"), stopServing: func() {}, mover: mover}
 	runner.metrics.Registerer = telemetry.Prefix(reg, "s3")
 	runner.reload(m)
 	return runner
@@ -152,14 +153,16 @@ func (runner *endpointRunner) reload(m *machine.Machine) {
 	}
 }
 
+// use makes the endpoint match the settings of m. It turns the endpoint off, updates its access keys and certificate,
+// or replaces it. After an error, nothing has changed. The caller holds mu.
 func (runner *endpointRunner) use(m *machine.Machine) error {
 	c := m.Settings
 	if err := c.S3.Check(); err != nil {
 		return err
 	}
 	if c.S3.Listen == "" {
-		runner.now = nil
-		runner.end()
+		runner.active = nil
+		runner.stopServing()
 		return nil
 	}
 
@@ -176,10 +179,11 @@ func (runner *endpointRunner) use(m *machine.Machine) error {
 		return err
 	}
 
+	// If only access keys or the certificate differ, the running endpoint continues with the new ones.
 	next := &endpoint{settings: c.S3, target: target}
 	next.settings.Keys = nil
 	next.cert.Store(cert)
-	e := runner.now
+	e := runner.active
 	unchanged := e != nil && reflect.DeepEqual(e.settings, next.settings) && e.target.Target == target.Target
 	if unchanged && !e.claim.KeyChanged() {
 		e.cert.Store(cert)
@@ -190,11 +194,12 @@ func (runner *endpointRunner) use(m *machine.Machine) error {
 	if err := runner.start(next, c, target, keys); err != nil {
 		return err
 	}
-	runner.now = next
-	runner.end()
+	runner.active = next
+	runner.stopServing()
 	return nil
 }
 
+// start gives e its claim and its S3 handler. It opens no port: [endpointRunner.serve] does that.
 func (runner *endpointRunner) start(
 	e *endpoint, c *config.User, target *machine.Target, keys []proxy.AccessKey,
 ) (err error) {
@@ -257,8 +262,8 @@ func (runner *endpointRunner) run(ctx context.Context) (err error) {
 	for ctx.Err() == nil && err == nil {
 		round, end := context.WithCancel(ctx)
 		runner.mu.Lock()
-		e := runner.now
-		runner.end = end
+		e := runner.active
+		runner.stopServing = end
 		runner.mu.Unlock()
 		if e == nil {
 			<-round.Done()
@@ -270,9 +275,12 @@ func (runner *endpointRunner) run(ctx context.Context) (err error) {
 	return err
 }
 
-// serve serves e until ctx is done. Then it waits for running requests.
+// serve serves e until ctx is done, and runs the mover meanwhile. Then it waits for running requests, and ends the
+// claim of e.
 func (runner *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 	defer e.target.Hold()() // a program may store an object at any time
+
+	// e.Run gets a context of its own, which ends only after the last request and the mover.
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	var parts errgroup.Group
 	parts.Go(func() error {
@@ -296,6 +304,8 @@ func (runner *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 		l := all[0]
 		s := serve.Server{Handler: e.Endpoint, Drain: endpointDrain}
 		runner.log.Info("S3 endpoint", zap.Stringer("listen", l.Addr()), zap.Bool("tls", e.cert.Load() != nil))
+
+		// Without TLS, only this machine may connect, unless the settings allow more.
 		if e.cert.Load() != nil {
 			get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return e.cert.Load(), nil }
 			s.TLS = &tls.Config{GetCertificate: get, NextProtos: []string{"h2", "http/1.1"},
@@ -323,10 +333,10 @@ func (runner *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 func (runner *endpointRunner) current() (*endpoint, error) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
-	if runner.now == nil {
+	if runner.active == nil {
 		return nil, errors.New("the S3 endpoint does not run")
 	}
-	return runner.now, nil
+	return runner.active, nil
 }
 
 // url returns the address of the endpoint for programs on this machine, or "" if the endpoint is off.
@@ -345,7 +355,8 @@ func (e *endpoint) listen(ctx context.Context) ([]net.Listener, error) {
 	return all, err
 }
 
-// resolveKeys asks the target of the S3 endpoint which key the endpoint uses, until the target answers.
+// resolveKeys asks the target of the S3 endpoint which key the endpoint uses. It waits only for the first attempt, and
+// for some seconds. After a failure, it asks again in the background, until the target answers.
 func (e *endpoint) resolveKeys(ctx context.Context) {
 	ask := func(ctx context.Context) error {
 		_, err := e.target.ResolveEndpointKeys(ctx)

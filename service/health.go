@@ -71,7 +71,8 @@ func (h *health) noteRequest(r proxy.Result) {
 	h.succeed(r.Write)
 }
 
-// noteOwn records the result of a request that the endpoint has sent by itself.
+// noteOwn records the result of a request that the endpoint has sent by itself. Its failure does not replace one that a
+// program has got.
 func (h *health) noteOwn(r proxy.Result) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -84,7 +85,8 @@ func (h *health) noteOwn(r proxy.Result) {
 	}
 }
 
-// succeed records a success at the target. The caller holds the lock.
+// succeed records a success at the target, which ends the failure. A lasting failure ends only with a write. The caller
+// holds the lock.
 func (h *health) succeed(write bool) {
 	h.answered = true
 	if write || !h.lasting {
@@ -170,13 +172,13 @@ func (runner *endpointRunner) health() *daemon.EndpointHealth {
 	defer runner.mu.Unlock()
 
 	switch {
-	case runner.now == nil && runner.fault == nil:
+	case runner.active == nil && runner.fault == nil:
 		return nil
-	case runner.now == nil:
+	case runner.active == nil:
 		return &daemon.EndpointHealth{State: daemon.EndpointFailing, Error: "its settings have a fault"}
 	}
-	s := runner.now.health.status(runner.now.target)
-	s.Bytes = runner.now.LastSize()
+	s := runner.active.health.status(runner.active.target)
+	s.Bytes = runner.active.LastSize()
 	return &s
 }
 

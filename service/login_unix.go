@@ -34,6 +34,7 @@ const agent = `<?xml version="1.0" encoding="UTF-8"?>
 
 func agentFile() string { return filepath.Join(os.Getenv("HOME"), "Library/LaunchAgents/coffer.plist") }
 
+// domain returns launchd's name for the login session of this user.
 func domain() string { return fmt.Sprintf("gui/%d", os.Getuid()) }
 
 // addLogin runs this program with args, now and at each login.
@@ -46,13 +47,16 @@ func addLogin(ctx context.Context, args []string) error {
 	for _, arg := range append([]string{program}, args...) {
 		list += "<string>" + html.EscapeString(arg) + "</string>"
 	}
+
 	if err := errors.Join(removeLogin(ctx), os.MkdirAll(filepath.Dir(agentFile()), 0o755)); err != nil {
 		return err
 	}
 	if err := durable.WriteFile(agentFile(), fmt.Appendf(nil, agent, list), 0o644); err != nil {
 		return err
 	}
-	for range 5 { // launchd refuses until it has removed the old agent
+
+	// Try several times, because launchd refuses until it has removed the old agent.
+	for range 5 {
 		err = command(ctx, "launchctl", "bootstrap", domain(), agentFile())
 		if err == nil {
 			break

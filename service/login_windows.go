@@ -33,6 +33,7 @@ func addLogin(_ context.Context, args []string) error {
 	if err := addToPath(filepath.Dir(installed())); err != nil {
 		return fmt.Errorf("adding coffer to the variable Path: %w", err)
 	}
+
 	key, _, err := registry.CreateKey(registry.CURRENT_USER, runKey, registry.SET_VALUE)
 	if err == nil {
 		defer key.Close()
@@ -43,6 +44,7 @@ func addLogin(_ context.Context, args []string) error {
 	if err != nil {
 		return fmt.Errorf("adding coffer to the programs that start at login: %w", err)
 	}
+
 	cmd := exec.Command(installed(), args...)
 	cmd.Dir = filepath.Dir(installed()) // nobody can remove the current folder of a process, or its disk
 	inBackground(cmd)
@@ -87,7 +89,8 @@ func executable() (path string, info fs.FileInfo, err error) {
 	return path, info, err
 }
 
-// install replaces an outdated copy by this program.
+// install replaces an outdated copy by this program. It also copies the restore programs, if they are next to this
+// program.
 func install() error {
 	if !Outdated() {
 		return nil
@@ -109,6 +112,8 @@ func install() error {
 	if err := durable.WriteFile(to+".new", program, 0o700); err != nil {
 		return err
 	}
+
+	// Outdated compares this time.
 	if err := os.Chtimes(to+".new", info.ModTime(), info.ModTime()); err != nil {
 		return err
 	}

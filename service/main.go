@@ -46,6 +46,7 @@ func Main(args []string, flows func(file string) []ask.Offer) int {
 	if err == nil || errors.Is(err, flag.ErrHelp) {
 		return 0
 	}
+
 	fmt.Fprintln(os.Stderr, "cofferd: error:", err)
 	var fault *exitError
 	if errors.As(err, &fault) {
@@ -71,6 +72,7 @@ func start(ctx context.Context, args []string, flows func(file string) []ask.Off
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP) // as early as possible, because an unhandled SIGHUP stops the process
 	defer signal.Stop(hup)
+
 	flags := flag.NewFlagSet("cofferd", flag.ContinueOnError)
 	name := flags.String("config", config.UserFile(), "read this `FILE`")
 	onlyTell := flags.Bool("tell", false, "only notify people that the service has failed")

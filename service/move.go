@@ -53,6 +53,10 @@ type MoveStatus struct {
 
 // mover moves the objects of the endpoint, in the steps that proxy/FORMAT.md describes. The state of the targets and
 // their claims say which step is next. So the mover needs no memory to continue after a kill.
+//
+// A location is a repository at a target, and each key has its own repository. The claim is a record at a location that
+// says which process may write there. Leftovers are files that a move has left behind: the originals after a finished
+// move, or the copies after a cancelled one. A frozen endpoint refuses writes until it is thawed.
 type mover struct {
 	service *service
 	woken   chan struct{}
@@ -88,7 +92,8 @@ func (v *mover) update(change func(*MoveStatus)) MoveStatus {
 	return v.status
 }
 
-// move serves [Client.MoveObjects].
+// move serves [Client.MoveObjects]. It plans or cancels a move, and wakes the mover to do the work. If q is nil, it
+// only returns the status. A refused request is reported in the status, which can carry a hint.
 func (runner *endpointRunner) move(ctx context.Context, q *MoveRequest) (MoveStatus, error) {
 	e, err := runner.current()
 	if err != nil {
@@ -111,7 +116,8 @@ func (runner *endpointRunner) move(ctx context.Context, q *MoveRequest) (MoveSta
 	return runner.mover.update(func(s *MoveStatus) { s.Target = e.target.Name }), nil
 }
 
-// plan records that the objects of e go to the newest key at a target.
+// plan records that the objects of e go to the newest key at a target. It does nothing if this move is planned already,
+// or if the objects are there. Without a target, an unfinished move continues, or the objects stay at their target.
 func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 	var noPlace machine.ObjectLocation
 	planned := e.target.State().MoveTo
@@ -151,7 +157,8 @@ func (v *mover) plan(ctx context.Context, e *endpoint, target string) error {
 		return err
 	}
 
-	// The switch must not fail because the service cannot change the settings.
+	// Write the current target to the settings as a test. The switch at the end of the move must not fail because the
+	// service cannot change them.
 	if t.Name != e.target.Name {
 		if err := m.SetEndpointTarget(e.target.Name); err != nil {
 			return err
@@ -193,7 +200,7 @@ func checkUnused(ctx context.Context, e *endpoint, t *machine.Target) error {
 
 // checkRoom returns an error if copies of the objects of e would fill the target t, which would also stop its backups.
 func checkRoom(ctx context.Context, e *endpoint, t *machine.Target, repository seal.ID) error {
-	// The files of an earlier move are used or deleted, so the missing room is unknown.
+	// Skip the check if an earlier move has left files. They are used or deleted, so the missing room is unknown.
 	begun, err := t.HasObjects(ctx, repository)
 	if err != nil || begun {
 		return err
@@ -211,8 +218,10 @@ func checkRoom(ctx context.Context, e *endpoint, t *machine.Target, repository s
 	return errhint.With(err, "Free space there, or choose a larger target: coffer s3 move TARGET")
 }
 
-// cancel gives the planned move up, and makes its copies leftovers.
+// cancel gives the planned move up, and marks its copies as leftovers, which the mover then deletes. Without a plan, it
+// looks for the files of other unfinished moves.
 func (v *mover) cancel(ctx context.Context, e *endpoint) error {
+	// Interrupt the steps until the lock is free. The mover may begin another attempt in between.
 	for !v.working.TryLock() {
 		v.mu.Lock()
 		v.stop()
@@ -243,7 +252,8 @@ func (v *mover) cancel(ctx context.Context, e *endpoint) error {
 	return e.target.Update(func(s *machine.State) { s.MoveTo = machine.ObjectLocation{} })
 }
 
-// findLeftovers makes the files leftovers that moves without a plan have left, such as those of a lost machine.
+// findLeftovers looks at all targets for the files of moves that this machine has no plan for, such as those of a lost
+// machine. It marks them as leftovers, and returns an error if there are none.
 func (v *mover) findLeftovers(ctx context.Context, e *endpoint) error {
 	// The machine that has the endpoint may be in the middle of a move.
 	if _, _, err := e.claim.Epoch(ctx); err != nil {
@@ -302,6 +312,8 @@ func (v *mover) run(ctx context.Context, e *endpoint) {
 		default:
 		}
 
+		// Try again soon if the target is offline, or if programs wait for the switch. Otherwise, wait until late files
+		// may have appeared among the leftovers.
 		wait := objects.LateAfter
 		if err := v.attempt(ctx, e); errors.Is(err, upstream.ErrUnavailable) || e.moved.Load() {
 			wait = time.Minute
@@ -374,6 +386,8 @@ func (v *mover) advance(ctx context.Context, e *endpoint) error {
 	if err := v.copy(ctx, e, location); err != nil {
 		return err
 	}
+
+	// Set moved first, because the commit may take effect even if it returns an error.
 	e.moved.Store(true)
 	if err := e.claim.CommitMove(ctx, location); err != nil {
 		return err
@@ -381,8 +395,8 @@ func (v *mover) advance(ctx context.Context, e *endpoint) error {
 	return v.follow(ctx, e)
 }
 
-// follow starts an endpoint at the new location, and returns errSwitched. If the objects have not moved, it lets
-// programs write again.
+// follow starts an endpoint at the new location, by reloading the settings, and returns errSwitched. If the objects
+// have not moved, it lets programs write again.
 func (v *mover) follow(ctx context.Context, e *endpoint) error {
 	// The settings of e may lack the new target.
 	t, err := v.service.Machine().Target(e.target.Name)
@@ -408,7 +422,8 @@ func (v *mover) follow(ctx context.Context, e *endpoint) error {
 	return errSwitched
 }
 
-// copy makes the objects at a location equal to those of e, and verifies them. It leaves e frozen.
+// copy makes the objects at a location equal to those of e, and verifies them. It leaves e frozen, so that no write
+// makes the copies outdated.
 func (v *mover) copy(ctx context.Context, e *endpoint, location machine.ObjectLocation) error {
 	m := v.service.Machine()
 	t, keys, err := m.TargetOf(ctx, location)
@@ -463,7 +478,7 @@ func (v *mover) clear(ctx context.Context, e *endpoint, t *machine.Target, repos
 		return err
 	}
 
-	// The state of a target has room for only one leftover.
+	// Delete earlier leftovers now. The state of a target has room for only one, and this move will leave another.
 	if err := v.eraseLeftovers(ctx, e, e.target, t); err != nil {
 		return err
 	}
@@ -500,7 +515,8 @@ func (v *mover) eraseLeftovers(ctx context.Context, e *endpoint, targets ...*mac
 	return errors.Join(failures...)
 }
 
-// erase deletes the S3 objects of a repository at the target t, if their claim proves that they are not needed.
+// erase deletes the leftover S3 objects of a repository at the target t, if their claim proves that they are not
+// needed. Then it removes the mark of the leftover, also if the objects are in use.
 func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repository seal.ID) error {
 	// If the location of the endpoint has failed since the move, the old files are the only ones.
 	check := func(ctx context.Context, s *objects.Store) error { return s.CheckSound(ctx) }
@@ -518,7 +534,7 @@ func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repos
 			return err
 		}
 
-		// A drive may list more files later.
+		// A cloud drive may list more files later. Keep the mark for some time, so that a later attempt deletes them.
 		if v.erased[repository].IsZero() {
 			v.erased[repository] = time.Now()
 		}
@@ -533,6 +549,7 @@ func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repos
 
 // problems returns what the user should know about a move.
 func (v *mover) problems(e *endpoint) []daemon.Problem {
+	// An empty update reads the status.
 	status := v.update(func(*MoveStatus) {})
 	p := daemon.Problem{ID: "move", Kind: "objects"}
 	switch {

@@ -30,12 +30,12 @@ func TestWeeklyCheckReadsObjects(t *testing.T) {
 	g := newEndpointRunner(m, new(ports), prometheus.NewRegistry(), newMover(nil))
 	m.Objects = g
 
-	server := httptest.NewServer(g.now)
+	server := httptest.NewServer(g.active)
 	defer func() {
 		server.Close()
 		ended, end := context.WithCancel(t.Context())
 		end()
-		must(t, g.now.Run(ended))
+		must(t, g.active.Run(ended))
 	}()
 	client, err := minio.New(server.Listener.Addr().String(), &minio.Options{
 		Creds: credentials.NewStaticV4("anna", secretKey, ""), Region: "us-east-1",
@@ -68,7 +68,7 @@ func TestWeeklyCheckReadsObjects(t *testing.T) {
 		checks++
 	}
 
-	if lost := g.now.Damage().Lost; len(lost) != objects || checks < 50 || !strings.Contains(result.Text, "lost") {
+	if lost := g.active.Damage().Lost; len(lost) != objects || checks < 50 || !strings.Contains(result.Text, "lost") {
 		t.Errorf("%d checks have found %v; the last one says %q", checks, lost, result.Text)
 	}
 }

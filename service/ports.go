@@ -48,6 +48,7 @@ func (p *ports) open(
 	}
 }
 
+// note records why a server has no port. nil deletes the record.
 func (p *ports) note(server string, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -94,6 +95,7 @@ func PortIsTaken(ctx context.Context, address string) bool {
 	return errors.Is(err, syscall.EADDRINUSE)
 }
 
+// on returns a function for [ports.open] that listens at one TCP address.
 func on(address string) func(context.Context) ([]net.Listener, error) {
 	return func(ctx context.Context) ([]net.Listener, error) {
 		if e, simulated := env.As[Env](); simulated {
@@ -125,7 +127,10 @@ func onLoopback(address string) func(context.Context) ([]net.Listener, error) {
 		if err == nil {
 			return []net.Listener{v4, v6}, nil
 		}
-		other, noIPv6 := lc.Listen(ctx, "tcp6", "[::1]:0") // the error numbers for this differ between systems
+
+		// Either the port is taken on ::1, or the machine has no IPv6, and then IPv4 is enough. Try any free port to
+		// tell which, because the error numbers differ between systems.
+		other, noIPv6 := lc.Listen(ctx, "tcp6", "[::1]:0")
 		if noIPv6 != nil {
 			return []net.Listener{v4}, nil
 		}

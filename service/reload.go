@@ -34,7 +34,10 @@ func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error
 			before := state
 			m := s.Machine()
 			state = stateOf(m.File) + otherState(m)
-			if state == s.seen.Load() || state != before { // an editor may still write, so two checks must agree
+
+			// Reload only if the files differ from those that were read. An editor may still write, so two checks in a
+			// row must also agree.
+			if state == s.seen.Load() || state != before {
 				continue
 			}
 		}
@@ -52,7 +55,8 @@ func stateOf(files ...string) (state string) {
 	return state
 }
 
-// otherState identifies the S3 endpoint's certificate, the key in the state folder, and the targets that need it.
+// otherState returns a text that changes when a reload is needed although the settings file is the same. It identifies
+// the S3 endpoint's certificate, the key in the state folder, and the targets that need backups with it.
 func otherState(m *machine.Machine) string {
 	state := stateOf(m.Settings.S3.TLSCert, m.Settings.S3.TLSKey) + m.Ring.Profile().Repository.String()
 	for _, t := range m.Targets() {
@@ -69,11 +73,13 @@ func (s *service) ReloadSettings() daemon.Configured {
 	s.systemd.Reloading()
 	defer s.systemd.Ready()
 	defer s.Note(daemon.Event{Kind: daemon.Reloaded})
+
 	state := stateOf(s.Machine().File) // before reading, so that a later change is noticed
 	restart, err := s.reload()
 	m := s.Machine()
 	s.seen.Store(state + otherState(m))
 	s.s3.reload(m) // also after a mistake in the file, because the certificate may be new
+
 	s.mu.Lock()
 	s.machine = m
 	s.mistake = err
@@ -96,6 +102,8 @@ func (s *service) reload() (restart []string, err error) {
 	if err != nil {
 		return nil, err
 	}
+
+	// keep undoes the change of a setting that needs a restart, and notes its name.
 	keep := func(name string, value *string, old string) {
 		if *value != old {
 			*value = old
@@ -108,10 +116,12 @@ func (s *service) reload() (restart []string, err error) {
 	keep("host", &next.Host, m.Settings.Host)
 	keep("web", &next.Web.Listen, m.Settings.Web.Listen)
 	keep("metrics", &next.Metrics.Listen, m.Settings.Metrics.Listen)
+
 	if err := s.level.UnmarshalText([]byte(next.Log.Level)); err != nil {
 		return nil, err
 	}
-	// Also without a change in next, because a file with an access key may be new.
+
+	// Make a new machine even if the settings are the same, because a file with an access key may be new.
 	m, err = m.With(next)
 	if err == nil {
 		s.Use(m)

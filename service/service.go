@@ -74,7 +74,8 @@ func Run(ctx context.Context, file string) error {
 	return s.run(ctx, nil)
 }
 
-// open reads the settings in file and the key.
+// open reads the settings in file and the key, and returns a service that does not run yet. Its errors have the exit
+// status for wrong settings.
 func open(file string) (*service, error) {
 	state := stateOf(file) // before reading, so that a later change is noticed
 	c, err := config.LoadUser(file)
@@ -82,14 +83,17 @@ func open(file string) (*service, error) {
 		return nil, &exitError{err, exitConfig,
 			`correct the settings with "coffer config edit", or create them with "coffer setup"`}
 	}
+
 	s := &service{metrics: telemetry.NewRegistry(coffer.Version()), pageWanted: make(chan struct{})}
 	if s.level, err = zap.ParseAtomicLevel(c.Log.Level); err != nil {
 		return nil, &exitError{err, exitConfig, ""}
 	}
+
 	ring, err := keyring.Load(c.StateDir)
 	if err != nil {
 		return nil, &exitError{err, exitConfig, `run "coffer setup", or "coffer recover" to continue with old backups`}
 	}
+
 	log := telemetry.NewLogger(s.level)
 	if e, simulated := env.As[Env](); simulated {
 		log = e.Logger()
@@ -98,6 +102,7 @@ func open(file string) (*service, error) {
 		machine.Options{Log: log, Metrics: s.metrics, Service: true}); err != nil {
 		return nil, &exitError{err, exitConfig, ""}
 	}
+
 	s.systemd = telemetry.NewNotifier(log)
 	s.seen.Store(state + otherState(s.machine))
 	return s, nil
@@ -107,6 +112,8 @@ func open(file string) (*service, error) {
 func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	m := s.machine
 	c := s.machine.Settings
+
+	// Only one service may use a state folder.
 	unlock, err := flock.TryLock(filepath.Join(c.StateDir, "daemon.lock"))
 	if errors.Is(err, flock.ErrLocked) {
 		err = errRunning
@@ -115,11 +122,13 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 		return fmt.Errorf("state folder %s: %w", c.StateDir, err)
 	}
 	defer unlock()
+
 	socket, err := listen(ctx, c.Control)
 	if err != nil {
 		return fmt.Errorf("control socket %s: %w", c.Control, err)
 	}
 	defer os.Remove(c.Control)
+
 	ctx, s.stop = context.WithCancel(ctx)
 	defer s.stop()
 	group, ctx := errgroup.WithContext(ctx)
@@ -131,12 +140,14 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	s.systemd.Ready()
 
 	control := serve.Server{Handler: http.HandlerFunc(s.control), Drain: controlDrain}
-	// Ends after the daemon, so that clients get its last events.
+
+	// The control socket closes only after the daemon has ended, so that clients get its last events.
 	answering, hangUp := context.WithCancel(context.Background())
 	group.Go(func() error {
 		defer hangUp()
 		return s.Wait()
 	})
+
 	group.Go(func() error { return control.Run(answering, socket) })
 	group.Go(func() error { return s.s3.run(ctx) })
 	group.Go(func() error { return s.servePage(ctx) })
@@ -162,7 +173,8 @@ func (s *service) TestNotify(ctx context.Context) []notify.Delivery {
 	return notify.Test(ctx, s.Machine().Settings)
 }
 
-// tellSystemd updates the line in "systemctl status" until ctx is done.
+// tellSystemd updates the line in "systemctl status" until ctx is done: at the start, and after each event except
+// progress.
 func (s *service) tellSystemd(ctx context.Context) error {
 	defer s.systemd.Stopping()
 	for events, e := s.Subscribe(ctx), (daemon.Event{}); ; {

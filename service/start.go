@@ -40,6 +40,7 @@ func Start(ctx context.Context, file string, c *config.User) error {
 	if err := client.Stop(ctx); err != nil {
 		return err
 	}
+
 	args := []string{"service", "--supervise"}
 	if file != config.UsualFile() {
 		args = append(args, "--config", file)
@@ -47,6 +48,8 @@ func Start(ctx context.Context, file string, c *config.User) error {
 	if err := addLogin(ctx, args); err != nil {
 		return err
 	}
+
+	// Wait until the new service answers.
 	for end := time.Now().Add(startTimeout); ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
 		_, err := client.Status(ctx)
 		if err == nil {
@@ -65,13 +68,18 @@ func startUnit(ctx context.Context) error {
 	if !hasSystemd() || os.Geteuid() == 0 || err != nil {
 		return systemctl(ctx, "enable")
 	}
+
+	// Lingering makes systemd run the units of a user who is not logged in.
 	lingers := disk.Exists("/var/lib/systemd/linger/"+me.Username) ||
 		command(ctx, "loginctl", "--no-ask-password", "enable-linger", me.Username) == nil
-	socket := fmt.Sprintf("/run/user/%s/systemd/private", me.Uid) // without a login, it appears a moment later
+
+	// systemctl needs the socket of the user's systemd. Without a login, it appears a moment after lingering begins.
+	socket := fmt.Sprintf("/run/user/%s/systemd/private", me.Uid)
 	for end := time.Now().Add(30 * time.Second); lingers && !disk.Exists(socket) && time.Now().Before(end) &&
 		ctx.Err() == nil; {
 		time.Sleep(100 * time.Millisecond)
 	}
+
 	turnOn := "Lingering is off, and polkit is missing or does not let you turn it on. " +
 		"Type: sudo loginctl enable-linger " + human.ShellWord(me.Username)
 	switch err := systemctl(ctx, "enable"); {
@@ -138,6 +146,7 @@ func systemctl(ctx context.Context, verb string) error {
 	return command(ctx, "systemctl", "--user", verb, "--now", "coffer.service")
 }
 
+// command runs a program, and adds its output to the error.
 func command(ctx context.Context, name string, args ...string) error {
 	cmd := exec.CommandContext(ctx, name, args...)
 	// After su or sudo, this variable is missing, and systemctl would not find the services of the user.

@@ -35,12 +35,15 @@ func Supervise(ctx context.Context, file string) error {
 	return supervise(ctx, file, restartAfter, program, "service", "--config", file)
 }
 
+// supervise is [Supervise] for any program, with a pause before each restart. It notifies the user of wrong settings,
+// and once in a series of failures.
 func supervise(ctx context.Context, file string, pause time.Duration, program string, args ...string) error {
 	report := func(why error) error {
 		p := failure()
 		p.Hint = human.Sentence(why.Error())
 		return tell(ctx, file, p)
 	}
+
 	for failures := 1; ; failures++ {
 		c, err := config.LoadUser(file)
 		if errors.Is(err, fs.ErrNotExist) { // after "coffer off"
@@ -49,6 +52,7 @@ func supervise(ctx context.Context, file string, pause time.Duration, program st
 		if err != nil {
 			return errors.Join(err, report(err))
 		}
+
 		began := time.Now()
 		cmd := exec.CommandContext(ctx, program, args...)
 		err = runLogged(cmd, logFile(c))
@@ -60,6 +64,8 @@ func supervise(ctx context.Context, file string, pause time.Duration, program st
 		if status == exitConfig {
 			return errors.Join(err, report(err))
 		}
+
+		// A failure after a long run begins a new series.
 		if time.Since(began) > time.Hour {
 			failures = 1
 		}
