@@ -11,7 +11,9 @@ func TestOffAndOn(t *testing.T) {
 	m.answers()
 	m.Must("coffer", "backup")
 	m.Must("coffer", "off", "--yes")
-	if _, _, code := m.Run("coffer", "web", "--print"); code == 0 {
+
+	// Without --json, an ordinary user would get the page for a setup.
+	if _, _, code := m.Run("coffer", "web", "--print", "--json"); code == 0 {
 		t.Error("the service still runs, with the key in its memory")
 	}
 	m.Must("coffer", "recover", "--yes", "--target", m.Path("up"), "--paper-key", m.Path("key"))
