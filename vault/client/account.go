@@ -106,6 +106,7 @@ func (a *accountState) lacking(state protocol.State) *protocol.Puts {
 		}
 	}
 
+	// A server that has counted ten guesses for this card and reset would refuse further guesses.
 	countsNoMore := len(state.Guesses) >= protocol.Budget && state.Numbers.At().SameBudget(a.numbers().At())
 	if countsNoMore {
 		return puts
@@ -121,6 +122,9 @@ func (a *accountState) lacking(state protocol.State) *protocol.Puts {
 func isEmpty(puts *protocol.Puts) bool { return len(puts.Parts) == 0 && len(puts.Guesses) == 0 }
 
 // sync reads the account from all servers, and sends each server what it lacks.
+//
+// It keeps the newest parts and all guesses that the answers contain. A server that does not answer is no error: it
+// only gets no entry in the states of the account.
 func (s *session) sync(ctx context.Context) error {
 	account := s.account
 	read := func(from server) (*protocol.Contents, error) {
@@ -131,6 +135,7 @@ func (s *session) sync(ctx context.Context) error {
 
 	account.states = make(map[protocol.ServerID]protocol.State)
 	for a := range askAll(s.servers(), read) {
+		// A server that does not know the account has answered, too. Its state is empty, so it gets all parts.
 		if a.err != nil && reason(a.err) != protocol.Unknown {
 			account.cause = a.err
 			continue
@@ -145,8 +150,9 @@ func (s *session) sync(ctx context.Context) error {
 	return s.send(ctx)
 }
 
-// send adds parts to the account, saves it, and sends each server what it lacks, in one request. Only the owner can
-// send guesses.
+// send adds parts to the account, saves it, and sends each server what it lacks, in one request. It records the new
+// states and the refusals of the servers, but a failed request is no error. [session.commit] also checks that enough
+// servers have the parts.
 func (s *session) send(ctx context.Context, parts ...protocol.Part) error {
 	defer s.updateHeldCard()
 
@@ -166,8 +172,9 @@ func (s *session) send(ctx context.Context, parts ...protocol.Part) error {
 
 	ticket, err := s.ticket(ctx)
 	if err != nil {
-		// The operation continues with the servers that lack nothing. The owner needs enough of them, or he could get a
-		// card that no server knows. A recovery counts its servers itself.
+		// Without a ticket, no server accepts the requests. If there are no new parts, the operation can continue with
+		// the servers that lack nothing. The owner needs a majority of them, or he could get a card that no server
+		// knows. A recovery checks the number of its servers itself.
 		isRecovery := s.Keys == nil
 		enough := isRecovery || len(s.upToDate()) >= s.Vault.Membership().Threshold()
 		if len(parts) > 0 || !enough {
@@ -205,7 +212,7 @@ func (s *session) pendingPuts() (outdated []server, requests map[protocol.Server
 			continue
 		}
 
-		// Guesses need the owner's signature.
+		// Guesses need the owner's signature, so a recovery without the backup key sends only parts.
 		request := s.account.lacking(state)
 		if s.Keys == nil {
 			request.Guesses = nil

@@ -73,6 +73,7 @@ func (r *Recovery) findAccount(ctx context.Context) (*accountState, []string, er
 		}
 	}
 
+	// Ask the other servers one after the other, until one has the account.
 	for _, address := range addresses[len(onCard):] {
 		if found.account != nil {
 			break
@@ -152,6 +153,8 @@ func (r *Recovery) readAccount(ctx context.Context, peer *friends.Peer) (*accoun
 		return nil, err
 	}
 
+	// The server is not trusted. add keeps only parts that the owner has signed, and the checks below make sure that
+	// the card belongs to this owner.
 	account := &accountState{Owner: contents.Owner}
 	account.add(contents.Parts, nil)
 	if r.isCardOf(account) && account.tooNew() {

@@ -41,6 +41,8 @@ func (s *session) candidate() protocol.PublicKey {
 	newest := slices.IndexFunc(owners, func(key ed25519.PrivateKey) bool {
 		return s.Vault.Name(protocol.Public(key)) != ""
 	})
+
+	// If the vault knows none of the keys, use the newest key.
 	return protocol.Public(owners[max(newest, 0)])
 }
 

@@ -41,6 +41,8 @@ func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
 	if !n.ledger.Accepts(g) {
 		return nil
 	}
+
+	// Without kinds, Parts returns only the counted guesses.
 	before, err := n.ledger.Parts(g.Account)
 	if err != nil {
 		return err
@@ -59,9 +61,9 @@ func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
 	return n.proposeCountedAlone(g.Account)
 }
 
-// proposeCountedAlone proposes the guesses of an account until the log has them, or ends. The next log gets them from
-// proposeCounted. It replaces the last proposal for the account, because a blocked log would collect thousands. The
-// caller holds the lock.
+// proposeCountedAlone tells the other servers about a guess that this server has counted alone. In the background, it
+// proposes all counted guesses of the account, until the log has them or stops. The next log gets them from
+// [Node.proposeCounted]. The caller holds n.alone.mu.
 func (n *Node) proposeCountedAlone(account protocol.AccountID) error {
 	log := n.log.Load()
 	if log == nil {
@@ -72,6 +74,7 @@ func (n *Node) proposeCountedAlone(account protocol.AccountID) error {
 		return err
 	}
 
+	// Replace the last proposal for the account, because a blocked log would collect thousands.
 	if cancel := n.alone.proposals[account]; cancel != nil {
 		cancel()
 	}

@@ -9,6 +9,7 @@ import (
 // AnswerDiscovery answers machines that look for servers in the home network, until conn is closed. conn must have the
 // same port as the server.
 func AnswerDiscovery(conn net.PacketConn) {
+	// The extra byte keeps a longer message from looking like the request.
 	b := make([]byte, len(friends.DiscoveryRequest)+1)
 	for {
 		n, from, err := conn.ReadFrom(b)

@@ -43,8 +43,8 @@ func (n *Node) load() error {
 	return nil
 }
 
-// save writes the gossip if it has changed. It is in force even if it fails, so that a full disk cannot delay the
-// removal of a friend. The next exchange tries again.
+// save writes the gossip to its file if it has changed, and logs a failure. The new gossip applies even if the write
+// fails, so that a full disk cannot delay the removal of a friend. The next exchange tries again.
 func (n *Node) save(v *friends.Vault) error {
 	n.saving.Lock()
 	defer n.saving.Unlock()
@@ -82,7 +82,8 @@ func (n *Node) runGossip(ctx context.Context) {
 			return
 		case <-time.After(wait):
 		case <-n.wake:
-			// An exchange reads all pages, and a hostile friend can send gossip without end.
+			// New items start the next exchange early. But an exchange reads all pages, and a hostile friend can send
+			// items without end. So pause for a time that grows with the number of pages.
 			sleep.For(ctx, time.Duration(pages)*pollEvery)
 		}
 	}
@@ -101,6 +102,8 @@ func (n *Node) gossipOnce(ctx context.Context) (wait time.Duration, pages int) {
 	vault.Push(ctx, peers, nil, nil)
 	pages = 1 + len(vault.Items())/protocol.MaxItems
 
+	// [Node.Status] reports Unreached if no other server has called for minutes. That time must not run while this
+	// server is no member, or reaches no other server itself.
 	status := n.Status()
 	isMember := status.Owner != ""
 	expectsCalls := isMember && len(peers) > 0
@@ -115,7 +118,8 @@ func (n *Node) gossipOnce(ctx context.Context) (wait time.Duration, pages int) {
 	return gossipEvery, pages
 }
 
-// gossip answers laptops and other servers.
+// gossip answers laptops and other servers. It adds the items of the request, and returns one page of this server's
+// items, with its addresses and its status.
 func (n *Node) gossip(r *http.Request, request *protocol.GossipRequest) (*protocol.GossipAnswer, error) {
 	vault := n.vault.Load()
 	if vault == nil {
@@ -139,6 +143,8 @@ func (n *Node) gossip(r *http.Request, request *protocol.GossipRequest) (*protoc
 		Addresses: vault.Addresses(n.address()),
 		Status:    n.Status().Status,
 	}
+
+	// A caller with the same sum has all items, and need not read the other pages.
 	isFirstOfSeveralPages := request.Skip == 0 && len(items) > protocol.MaxItems
 	if isFirstOfSeveralPages {
 		answer.Sum = vault.Sum()

@@ -48,6 +48,8 @@ func (n *Node) pair(_ *http.Request, request *protocol.Pair) (*protocol.Paired, 
 	}
 
 	answer := &protocol.Paired{Proof: protocol.PairingProof(p.code, n.id, true), Name: n.config.Name}
+
+	// Without memberships, the client only asks whether this server belongs to a vault.
 	if len(request.Memberships) == 0 {
 		if vault := n.vault.Load(); vault != nil {
 			answer.Vault = vault.Membership().Vault
@@ -59,6 +61,8 @@ func (n *Node) pair(_ *http.Request, request *protocol.Pair) (*protocol.Paired, 
 	if err != nil {
 		return nil, err
 	}
+
+	// The code is used now, so it expires soon.
 	if soon := n.config.Now().Add(usedTime); soon.Before(p.until) {
 		p.until = soon
 	}

@@ -167,6 +167,8 @@ type RecordShare struct {
 
 // Record returns the content of a record part that is not empty. Anybody can claim a higher version, so
 // believe [ErrRecordVersion] only if the owner has signed the part.
+//
+// It also checks that the membership, the shares and the cost of Argon2id are valid.
 func (p *Part) Record() (*Record, error) {
 	if LeadingVersion(p.Body) > RecordVersion {
 		return nil, ErrRecordVersion

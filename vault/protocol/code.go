@@ -29,6 +29,7 @@ func NewCode() Code {
 	return newCode(b)
 }
 
+// newCode makes a code from the lowest five bits of each byte, and appends the check character.
 func newCode(random [15]byte) Code {
 	for i := range random {
 		random[i] &= 31
@@ -49,6 +50,7 @@ func (c Code) check() byte {
 
 // double multiplies by x in GF(2)[x]/(x^5+x^2+1).
 func double(v byte) byte {
+	// The shift turns x^4 into x^5, which equals x^2+1 in this field: the bits 101.
 	overflow := v >> 4
 	return (v << 1 & 31) ^ (overflow * 0b101)
 }
@@ -151,10 +153,13 @@ func CardKey(c Code) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(stretchCode(c, "coffer vault card key", ed25519.SeedSize))
 }
 
+// stretchCode derives size bytes from a code with Argon2id: one pass over [CardMemory], in four lanes. The label is the
+// salt.
 func stretchCode(c Code, label string, size uint32) []byte {
 	return argon2.IDKey([]byte(c), []byte(label), 1, CardMemory, 4, size)
 }
 
+// derive returns a key for the purpose that label and context name, with HKDF-SHA-256.
 func derive(key [32]byte, label string, context []byte) [32]byte {
 	return [32]byte(must(hkdf.Key(sha256.New, key[:], nil, label+string(context), 32)))
 }

@@ -210,6 +210,7 @@ func NewInvitation(
 	return i
 }
 
+// signed returns the bytes that the friend's signature covers.
 func (i *Invitation) signed() []byte {
 	return message("invitation", i.Membership, i.Name, i.Number, i.Key, i.MAC)
 }

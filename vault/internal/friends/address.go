@@ -48,7 +48,8 @@ func (v *Vault) AddAddresses(addresses ...string) {
 	v.facts.Book.Typed = validAddresses(protocol.MaxAddresses, slices.Concat(addresses, v.facts.Book.Typed)...)
 }
 
-// Addresses returns the addresses that this machine passes on, after the first ones.
+// Addresses returns the addresses that this machine passes on to others, at most [protocol.MaxAddresses]. The list
+// begins with first, continues with the addresses of each friend's server, and ends with the typed addresses.
 func (v *Vault) Addresses(first ...string) []string {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -67,7 +68,9 @@ func (v *Vault) Addresses(first ...string) []string {
 	return validAddresses(protocol.MaxAddresses, all...)
 }
 
-// candidates returns the addresses that have worked last for the friends and for other owners, and all addresses.
+// candidates returns the addresses at which to look for the servers of the friends, and of the owner keys in others.
+// The list best has the address that has worked last for each server. The list all adds the typed addresses and the
+// hints from servers.
 func (v *Vault) candidates(others []protocol.PublicKey) (best, all []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -118,6 +121,8 @@ func FormatAddress(ip netip.Addr, port uint16) string {
 const DiscoveryRequest = "coffer vault?"
 
 // discover returns the addresses of the servers in the home network.
+//
+// It sends one broadcast, and collects the senders of the answers for half a second.
 func discover(ctx context.Context) (found []string) {
 	conn, err := net.ListenUDP("udp4", nil)
 	if err != nil {

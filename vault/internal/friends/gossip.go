@@ -67,6 +67,7 @@ func (p *Peer) Call(ctx context.Context, path string, request, answer any) error
 	}
 	defer conn.Close()
 
+	// The HTTP client uses only the connection from dial, which has checked the key of the server.
 	client := &http.Client{
 		Transport: &http.Transport{
 			DisableKeepAlives: true,
@@ -113,6 +114,7 @@ type Env interface {
 	DialServer(ctx context.Context, host string, config *tls.Config) (net.Conn, error)
 }
 
+// connect opens a TLS connection. In the story test, a laptop uses the simulated network instead.
 func (p *Peer) connect(ctx context.Context, host string, config *tls.Config) (net.Conn, error) {
 	isLaptop := p.certificate == nil
 	if e, simulated := env.As[Env](); simulated && isLaptop {
@@ -145,6 +147,7 @@ func (p *Peer) ReadGossip(ctx context.Context, f func(*protocol.GossipAnswer) bo
 // silent contains the addresses that did not answer in time, with the time of the failure.
 var silent sync.Map
 
+// isSilent reports whether an address has timed out in the last minute. It forgets an older failure.
 func isSilent(address string) bool {
 	since, ok := silent.Load(address)
 	if ok && time.Since(since.(time.Time)) > time.Minute {
@@ -202,10 +205,11 @@ type attempt struct {
 	err       error
 }
 
-// run returns when all servers have answered, or when waiting is not worth it.
+// run looks for the servers until all have answered, or until waiting is not worth it. It begins with the addresses
+// that have worked last. When they have all finished, or after headStart, it tries all known addresses.
 func (s *serverSearch) run(ctx context.Context) {
 	best, _ := s.vault.candidates(s.caller.Keys)
-	s.try(ctx, best)
+	s.contact(ctx, best)
 	headStartOver := time.After(headStart)
 
 	var giveUp <-chan time.Time
@@ -220,6 +224,7 @@ func (s *serverSearch) run(ctx context.Context) {
 			s.widen(ctx)
 		}
 
+		// If only recently silent addresses are left, they get one short wait instead of the whole timeout.
 		switch {
 		case s.worthWaiting(majority):
 			giveUp = nil
@@ -234,7 +239,7 @@ func (s *serverSearch) run(ctx context.Context) {
 			s.record(result)
 		case addresses := <-s.discovered:
 			s.discovering = false
-			s.try(ctx, addresses)
+			s.contact(ctx, addresses)
 		case <-headStartOver:
 			s.wide = true
 		case <-giveUp:
@@ -243,8 +248,9 @@ func (s *serverSearch) run(ctx context.Context) {
 	}
 }
 
-// try starts an attempt for each new address.
-func (s *serverSearch) try(ctx context.Context, addresses []string) {
+// contact starts to gossip with each address that is new to this search. The results arrive on s.results. The number of
+// addresses is limited, because each answer can name more.
+func (s *serverSearch) contact(ctx context.Context, addresses []string) {
 	for _, address := range addresses {
 		if s.tried[address] || len(s.tried) >= 10*protocol.MaxAddresses {
 			continue
@@ -265,7 +271,7 @@ func (s *serverSearch) try(ctx context.Context, addresses []string) {
 func (s *serverSearch) widen(ctx context.Context) {
 	s.wide = true
 	_, all := s.vault.candidates(s.caller.Keys)
-	s.try(ctx, all)
+	s.contact(ctx, all)
 
 	inHomeNetwork := func(address string) bool { return ipOf(address).IsPrivate() }
 	if !s.broadcastSent && slices.ContainsFunc(all, inHomeNetwork) {
@@ -312,6 +318,8 @@ func (v *Vault) preferredAddress(ctx context.Context, p Peer, told []string) str
 		return reached
 	}
 
+	// A server names its own address first. A private address is not tried if the reached address is public, or is
+	// stored already.
 	named := told[0]
 	known := !v.isNewAddress(p.ID, reached)
 	onlyAtHome := IsPrivate(named) && (known || !IsPrivate(reached))
@@ -361,6 +369,7 @@ func (v *Vault) pull(ctx context.Context, p *Peer) (told []string, err error) {
 		return !hasSameItems
 	})
 
+	// Remember a timeout for [serverSearch.worthWaiting]. The end of the search is no fault of the address.
 	netErr, isNetErr := errors.AsType[net.Error](err)
 	switch {
 	case err == nil:
@@ -378,6 +387,7 @@ func (p *Peer) markHas(items []protocol.Item) {
 	}
 }
 
+// itemID returns a short hash that identifies an item.
 func itemID(i protocol.Item) string {
 	hash := protocol.KeyHash(protocol.Encode(&i))
 	return string(hash[:16])
@@ -426,6 +436,7 @@ func (v *Vault) missing(c Caller, peers map[protocol.ServerID]*Peer) (n int, maj
 	}
 	majority = 2*n < len(friends)
 
+	// The caller's own server is wanted, too, even if its owner is no friend yet. It does not count for the majority.
 	for _, key := range c.Keys {
 		if v.server(key) != nil && !isReached(key) {
 			n++
@@ -484,6 +495,8 @@ func (p *Peer) lacking(items []protocol.Item) []protocol.Item {
 func (p *Peer) push(ctx context.Context, items []protocol.Item, owner ed25519.PrivateKey, addresses []string) error {
 	for {
 		page := items[:min(len(items), protocol.MaxItems)]
+
+		// Skip is so large that the answer contains no items.
 		request := &protocol.GossipRequest{Items: page, Skip: math.MaxUint32, Port: p.port, Addresses: addresses}
 		if owner != nil {
 			request.Sign(owner, p.ID)
@@ -520,7 +533,8 @@ func (v *Vault) HandleGossip(
 		changed = true
 	}
 
-	// Another server shows from which address it calls.
+	// Only another server sends a port. Together with the address from which it calls, the port is a hint where to
+	// reach that server.
 	if caller == self || request.Port == 0 {
 		return changed, false
 	}

@@ -102,7 +102,7 @@ func (v *Vault) Inviters(key protocol.PublicKey) []protocol.Friend {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	name := v.name(key)
-	return v.friendsWithInvitation(func(i *protocol.Invitation) bool { return i.Name == name && v.user(i) == key })
+	return v.friendsWithInvitation(func(i *protocol.Invitation) bool { return i.Name == name && v.soleUser(i) == key })
 }
 
 // HasVote reports whether the friend who has made an invitation has voted for its only user.

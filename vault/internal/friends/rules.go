@@ -86,13 +86,14 @@ func (v *Vault) voteOnce(friend ed25519.PrivateKey, present *protocol.Membership
 	}
 }
 
-// wanted returns the present friends with all changes that one of them has made. A change is a removal, or the
-// vote for a person who has a server and the votes of more than half of the friends. An invitation or a removal only
-// affects the key that had the name at that time. The votes of a friend whom he removes do not count. Otherwise, this
-// friend could agree to his guest, so that he wants another membership than the others.
+// wanted returns the friends that the friend with the key by wants in the next membership: the present friends, with
+// his changes. A change is a removal, or his vote for a person who has a server and the votes of more than half of the
+// friends.
 func (v *Vault) wanted(by protocol.PublicKey) []protocol.Friend {
 	present := v.membership()
 	invitations := v.newestInvitations(by)
+
+	// removed reports whether this friend has signed the removal of f.
 	removed := func(f protocol.Friend) bool {
 		return slices.ContainsFunc(invitations, func(i *protocol.Invitation) bool {
 			return i.IsRemoval() && i.Membership.KeyOf(i.Name) == f.Key
@@ -102,11 +103,14 @@ func (v *Vault) wanted(by protocol.PublicKey) []protocol.Friend {
 	kept := slices.Clone(present.Friends)
 	var added []protocol.Friend
 	for _, i := range invitations {
+		// The votes of the friends whom he removes do not count. Otherwise, such a friend could agree to his guest, and
+		// he would want another membership than the others.
 		key := v.votedFor(i)
 		backers := slices.DeleteFunc(v.backers(i.Name, key), removed)
 		hasMajority := 2*len(backers) > len(present.Friends)
 		joins := hasMajority && v.server(key) != nil && !present.Has(key)
 
+		// An invitation or a removal only affects the key that had the name when it was signed.
 		holder := present.KeyOf(i.Name)
 		nameIsTaken := holder != protocol.PublicKey{}
 		nameHasChangedHands := holder != i.Membership.KeyOf(i.Name)
@@ -115,6 +119,7 @@ func (v *Vault) wanted(by protocol.PublicKey) []protocol.Friend {
 			continue
 		}
 
+		// The holder of the name, if there is one, is removed or replaced.
 		kept = slices.DeleteFunc(kept, func(f protocol.Friend) bool { return f.Name == i.Name })
 		if joins && !slices.ContainsFunc(added, func(f protocol.Friend) bool { return f.Key == key }) {
 			added = append(added, protocol.Friend{Name: i.Name, Key: key})
@@ -151,9 +156,9 @@ func (v *Vault) newestInvitations(by protocol.PublicKey) (newest []*protocol.Inv
 	return newest
 }
 
-// user returns the key that has used an invitation. It is zero if there is none, or if there are two: then one is a
+// soleUser returns the key that has used an invitation. It is zero if there is none, or if there are two: then one is a
 // thief.
-func (v *Vault) user(i *protocol.Invitation) protocol.PublicKey {
+func (v *Vault) soleUser(i *protocol.Invitation) protocol.PublicKey {
 	if users := v.users[i.Key]; len(users) == 1 {
 		return users[0]
 	}
@@ -163,7 +168,7 @@ func (v *Vault) user(i *protocol.Invitation) protocol.PublicKey {
 // votedFor returns the user of an invitation if the friend who has made the invitation has voted for this key.
 // Otherwise, it returns zero: an invitation alone is no vote.
 func (v *Vault) votedFor(i *protocol.Invitation) protocol.PublicKey {
-	if user := v.user(i); v.hasVote(i.Signed.By, i.Key, user) {
+	if user := v.soleUser(i); v.hasVote(i.Signed.By, i.Key, user) {
 		return user
 	}
 	return protocol.PublicKey{}

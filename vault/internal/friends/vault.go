@@ -30,9 +30,9 @@ type Vault struct {
 
 	// The maps below follow from facts. A root is the key of a friend, or of an open invitation. Each admitted key comes
 	// from one root, by a chain of admissions.
-	roots map[protocol.PublicKey]protocol.PublicKey   // of each root and each admitted key
-	users map[protocol.PublicKey][]protocol.PublicKey // for each open invitation: the keys that have used it
-	keys  map[protocol.PublicKey]int                  // for each root: how many admissions come from it
+	roots           map[protocol.PublicKey]protocol.PublicKey   // of each root and each admitted key
+	users           map[protocol.PublicKey][]protocol.PublicKey // for each open invitation: the keys that have used it
+	admissionCounts map[protocol.PublicKey]int                  // for each root: how many admissions come from it
 }
 
 // stored contains the verified items and the addresses, as a machine stores them.
@@ -56,6 +56,7 @@ func New(memberships ...protocol.SignedMembership) (*Vault, error) {
 	return v, v.check()
 }
 
+// check returns an error unless the facts have a valid present membership. It then computes the maps from the facts.
 func (v *Vault) check() error {
 	if len(v.facts.Memberships) == 0 || !v.membership().Valid() {
 		return errMembership
@@ -84,13 +85,15 @@ func (v *Vault) membership() *protocol.Membership {
 	return &v.facts.Memberships[len(v.facts.Memberships)-1].Membership
 }
 
-// rebuild drops the facts that do not count any more, after a new membership or a removal.
+// rebuild computes the maps of v again, and drops the facts that do not count any more after a new membership or a
+// removal. Each step needs the result of the step before: friends sign invitations, invitations admit keys, and these
+// keys choose servers and get votes.
 func (v *Vault) rebuild() {
 	present := v.membership()
 	facts := &v.facts
 	v.roots = make(map[protocol.PublicKey]protocol.PublicKey)
 	v.users = make(map[protocol.PublicKey][]protocol.PublicKey)
-	v.keys = make(map[protocol.PublicKey]int)
+	v.admissionCounts = make(map[protocol.PublicKey]int)
 	for _, friend := range present.Friends {
 		v.roots[friend.Key] = friend.Key
 	}
@@ -145,13 +148,16 @@ func (v *Vault) addItem(item protocol.Item, now time.Time, late bool) bool {
 	return false
 }
 
+// signedBy returns a function that reports whether s contains a vote of a key. It verifies no signature.
 func signedBy(s *protocol.SignedMembership) func(protocol.PublicKey) bool {
 	return func(key protocol.PublicKey) bool {
 		return slices.ContainsFunc(s.Votes, func(vote protocol.Signed) bool { return vote.By == key })
 	}
 }
 
-// addMembership adds the votes of present friends to those that this machine has for the same membership.
+// addMembership merges the votes of present friends with the votes that this machine has for the same membership. With
+// a majority, the membership comes into force. Otherwise, it stays a proposal. addMembership reports whether it has
+// kept a new vote.
 func (v *Vault) addMembership(signed *protocol.SignedMembership) bool {
 	present := v.membership()
 	next := &signed.Membership
@@ -204,8 +210,8 @@ func (v *Vault) adopt(next protocol.SignedMembership) {
 	}
 }
 
-// limitProposals keeps the proposals with the highest votes of each friend. So nobody can displace the votes of another
-// friend.
+// limitProposals keeps, for each friend, the maxVotes proposals with the highest numbers that he has signed. So nobody
+// can displace the votes of another friend.
 func limitProposals(all []protocol.SignedMembership) []protocol.SignedMembership {
 	slices.SortStableFunc(all, func(a, b protocol.SignedMembership) int {
 		return cmp.Compare(b.Membership.Number, a.Membership.Number)
@@ -224,6 +230,8 @@ func limitProposals(all []protocol.SignedMembership) []protocol.SignedMembership
 	})
 }
 
+// addInvitation keeps a new invitation or removal of a present friend, within his limits. It reports whether it has
+// kept the item.
 func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 	count := 0
 	for _, o := range v.facts.Invitations {
@@ -246,13 +254,16 @@ func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 
 	v.facts.Invitations = append(v.facts.Invitations, *i)
 	v.open(i)
+
+	// A removal ends the friend's older invitations for this name, and the admissions that come from them.
 	if i.IsRemoval() {
 		v.rebuild()
 	}
 	return true
 }
 
-// open lets an invitation admit keys, unless its friend has removed the name since.
+// open lets an invitation admit keys, unless its friend has removed the name since. The invitation is then called open,
+// even after it has been used or has expired.
 func (v *Vault) open(i *protocol.Invitation) {
 	_, keyIsTaken := v.roots[i.Key]
 	if keyIsTaken || i.IsRemoval() {
@@ -269,6 +280,7 @@ func (v *Vault) open(i *protocol.Invitation) {
 	v.users[i.Key] = nil
 }
 
+// addAdmission keeps a valid admission that is new, and reports whether it has done so. [Vault.Add] explains late.
 func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, late bool) bool {
 	if !v.mayAdmit(a) {
 		return false
@@ -295,10 +307,11 @@ func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 	if v.membership().Has(root) {
 		limit = maxFriendKeys
 	}
-	if !known || v.keys[root] >= limit || a.Owner == (protocol.PublicKey{}) {
+	if !known || v.admissionCounts[root] >= limit || a.Owner == (protocol.PublicKey{}) {
 		return false
 	}
 
+	// The signer is an invitation, or else an older key of the same person.
 	if users, byInvitation := v.users[a.Signed.By]; byInvitation {
 		return len(users) < 2 && !slices.Contains(users, a.Owner)
 	}
@@ -306,10 +319,12 @@ func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 	return !admitted
 }
 
+// admit stores an admission that [Vault.mayAdmit] has accepted, and counts it for the root of its signer. A key that is
+// admitted already keeps its root.
 func (v *Vault) admit(a *protocol.Admission) {
 	root := v.roots[a.Signed.By]
 	v.facts.Admissions = append(v.facts.Admissions, *a)
-	v.keys[root]++
+	v.admissionCounts[root]++
 
 	if users, byInvitation := v.users[a.Signed.By]; byInvitation {
 		v.users[a.Signed.By] = append(users, a.Owner)
@@ -361,6 +376,8 @@ func (v *Vault) name(key protocol.PublicKey) (name string) {
 	return name
 }
 
+// addServer keeps a valid choice of a server, unless its owner has made a newer choice. It reports whether it has kept
+// s.
 func (v *Vault) addServer(s *protocol.Server) bool {
 	old := v.server(s.Signed.By)
 	if old != nil && !supersedes(s, old) {

@@ -91,6 +91,7 @@ func (l *Ledger) cleanUpAccount(ctx context.Context, id protocol.AccountID) erro
 			continue
 		}
 
+		// If the present record names the key, the rules give it up only because its guesses are used up.
 		if named {
 			err = l.destroySpentKey(ctx, id, v, key)
 		} else {
@@ -119,6 +120,8 @@ func (l *Ledger) destroySpentKey(ctx context.Context, id protocol.AccountID, v *
 	if err := l.keys.Destroy(id, k); err != nil {
 		return err
 	}
+
+	// The key file no longer lists the key, so the mark from retire is not needed any more.
 	l.lostKeys.Delete(keyName{id, k.Number})
 	return nil
 }
@@ -143,8 +146,11 @@ func (l *Ledger) answerAll(ctx context.Context, id protocol.AccountID, v *view, 
 	return all, nil
 }
 
-// retire writes down the answers, if there are any, and marks the key as lost. So an owner who clears the guesses later
-// learns that the key is gone, and renews the record. If the owner has changed the account since v, the key is not due.
+// retire prepares the destruction of a spent key. It writes the answers to the ledger, unless unwritten is nil, and
+// marks the key as lost. So an owner who clears the guesses later learns that the key is gone, and renews the record.
+//
+// due reports whether the caller must destroy the key. It is false if the owner has sent a new record, card or reset
+// since v was read.
 func (l *Ledger) retire(id protocol.AccountID, v *view, unwritten *answers) (due bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

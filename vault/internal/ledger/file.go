@@ -68,11 +68,14 @@ func openFile(path string, replay func(at int64, h header, payload []byte) error
 	return f, errors.Join(handle.Sync(), durable.SyncDir(filepath.Dir(path)))
 }
 
+// load passes each intact entry to replay. It advances f.size, so that f.size ends as the offset of the next entry.
 func (f *entryFile) load(replay func(at int64, h header, payload []byte) error) error {
 	r := bufio.NewReaderSize(f.handle, 1<<20)
 	buffer := make([]byte, 4096)
 	for {
 		h, payload, err := readEntry(r, buffer)
+
+		// The regular end of the file also leads here. Then there is nothing to drop.
 		if err == errDamaged {
 			return f.dropTornWrite()
 		}
@@ -135,6 +138,7 @@ func (f *entryFile) dropTornWrite() error {
 		return err
 	}
 
+	// The size in a damaged header cannot be trusted, so a later entry may begin at any byte.
 	for i := 1; i+headerSize <= len(rest); i++ {
 		if f.beginsWithLaterWrite(rest[i:]) {
 			return fmt.Errorf("%s is damaged at byte %d: this server cannot know which guesses it has counted; replace it",

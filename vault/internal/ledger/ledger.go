@@ -138,6 +138,7 @@ func (l *Ledger) replay(at int64, h header, payload []byte) error {
 		return err
 	}
 
+	// The header says up to which offset the clean-up had finished when this entry was written.
 	for len(l.uncleaned) > 0 && l.uncleaned[0].at < h.cleaned {
 		l.uncleaned = l.uncleaned[1:]
 	}
@@ -167,6 +168,7 @@ func (l *Ledger) apply(rules Rules, at int64, e *entry) bool {
 		return false
 	}
 
+	// Parts stay in the file. The memory has only their offsets.
 	if e.Put != nil {
 		kind := e.Put.Part.Kind
 		if kind == protocol.KindCard {
@@ -174,10 +176,13 @@ func (l *Ledger) apply(rules Rules, at int64, e *entry) bool {
 		}
 		stored.parts[kind] = at
 	}
+
+	// Written answers are valid only for one record, card and reset.
 	if next.Numbers.At() != stored.Numbers.At() {
 		stored.answers = 0
 	}
 
+	// A new record makes older keys useless, and the last guess ends the present key.
 	hasNewRecord := next.Numbers[protocol.KindRecord] != stored.Numbers[protocol.KindRecord]
 	if hasNewRecord || rules.Spent(next) {
 		l.uncleaned = append(l.uncleaned, change{at, id})
@@ -285,6 +290,7 @@ func (l *Ledger) judge(e *entry) error {
 	return nil
 }
 
+// sync writes the appended entries to the disk, and wakes [Ledger.Run] if keys may have to be destroyed.
 func (l *Ledger) sync() error {
 	if len(l.uncleaned) > 0 {
 		l.wakeUp()
@@ -347,6 +353,8 @@ func (l *Ledger) evaluateGuess(ctx context.Context, g *protocol.Guess) (none pro
 	if err := l.checkCounted(v.Account, g); err != nil {
 		return none, err
 	}
+
+	// After ten guesses, the key may be destroyed, but the ledger has its answers.
 	if v.answers != nil {
 		return v.answers[v.guessIndex(g)], nil
 	}
@@ -374,12 +382,15 @@ func (l *Ledger) checkCounted(account Account, g *protocol.Guess) error {
 		return &protocol.Refusal{Reason: protocol.Spent}
 	case !g.Verify(account.Card):
 		return &protocol.Refusal{Reason: protocol.Malformed}
+
+	// The guess is valid, but the log has not ordered it yet.
 	default:
 		return &protocol.Refusal{Reason: protocol.Unavailable}
 	}
 }
 
-// evaluate is the only use of a key. The caller holds the key lock of the account.
+// evaluate multiplies an element by a key, and caches the result. It also records whether the HSM has lost the key. It
+// is the only use of a key. The caller holds the key lock of the account.
 func (l *Ledger) evaluate(
 	ctx context.Context, id protocol.AccountID, key Key, element protocol.Element,
 ) (protocol.Element, error) {
@@ -426,8 +437,9 @@ func (l *Ledger) hasKey(ctx context.Context, id protocol.AccountID, v *view) boo
 		return true
 	}
 
-	unlock, busy := l.keyLocks.lock(id, maxWaiting)
-	if busy != nil {
+	// If too many requests wait for the keys of this account, skip the test.
+	unlock, lockErr := l.keyLocks.lock(id, maxWaiting)
+	if lockErr != nil {
 		return true
 	}
 	defer unlock()

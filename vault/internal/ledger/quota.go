@@ -84,6 +84,7 @@ func (c *evaluationCache) forget(e evaluation) {
 	delete(c.all, e)
 }
 
+// set stores a result. A full cache begins again empty, so that its memory is limited.
 func (c *evaluationCache) set(e evaluation, result protocol.Element) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,6 +110,8 @@ func (v *verified) verify(command any, key protocol.PublicKey) bool {
 		return Standard.Verify(command, key)
 	}
 
+	// The first bytes of the signature choose a slot. Another guess may replace the entry, which only costs one more
+	// verification.
 	signed := signedGuess{guess: *g, card: key}
 	slot := &v[int(binary.BigEndian.Uint16(g.Sig[:]))%len(v)]
 	if known := slot.Load(); known != nil && *known == signed {
