@@ -31,6 +31,7 @@ func sealEnvelope(secret, key [32]byte, header []byte, shares []Share, nonce [12
 	envelope = append(envelope, commit[:]...)
 	envelope = append(envelope, nonce[:]...)
 
+	// The limited capacity makes append copy the bytes, instead of overwriting the nonce.
 	additional := append(envelope[:nonceAt:nonceAt], header...)
 	return newGCM(secret, header).Seal(envelope, nonce[:], key[:], additional)
 }

@@ -8,6 +8,7 @@ import (
 
 // CheckPoint returns [ErrPoint] unless p is a compressed point of P-256 (SEC 1) and not the identity.
 func CheckPoint(p [33]byte) error {
+	// A compressed point begins with 2 for an even y, or 3 for an odd y.
 	if p[0] != 2 && p[0] != 3 {
 		return ErrPoint
 	}

@@ -46,6 +46,7 @@ func Blind(input []byte) (*Blinded, error) {
 	return blind(input, group.P256.RandomNonZeroScalar(rand.Reader))
 }
 
+// blind is [Blind] with the scalar r. It keeps the input and r, which [Blinded.Finalize] needs.
 func blind(input []byte, r group.Scalar) (*Blinded, error) {
 	if len(input) > maxInput {
 		return nil, fmt.Errorf("ppss: blinding: input of %d bytes, at most %d", len(input), maxInput)

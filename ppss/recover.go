@@ -62,6 +62,7 @@ func Recover(header, epoch, envelope []byte, n, t int, answers []Answer) (key [3
 		return key, fmt.Errorf("ppss: recovering with %d of %d nodes", t, n)
 	}
 
+	// Unmask the share of each answer. A wrong password or a lying server gives a random share.
 	shares := make([]Share, len(answers))
 	for i, a := range answers {
 		isRepeated := slices.ContainsFunc(answers[:i], func(earlier Answer) bool { return earlier.Index == a.Index })
@@ -78,6 +79,7 @@ func Recover(header, epoch, envelope []byte, n, t int, answers []Answer) (key [3
 			continue
 		}
 
+		// The envelope commits to the shares of all n nodes, so the missing shares are computed, too.
 		secret := interpolate(some, 0)
 		key, err := openEnvelope(secret, header, extend(some, n), envelope)
 		if !errors.Is(err, ErrSecret) {

@@ -20,6 +20,7 @@ func Split(secret [32]byte, n, t int) ([]Share, error) {
 			t, n, MaxNodes)
 	}
 
+	// The polynomial has the degree t-1. Its value at 0 is the secret, and its other coefficients are random.
 	coeffs := make([][32]byte, t)
 	coeffs[0] = secret
 	for i := 1; i < t; i++ {
