@@ -68,6 +68,7 @@ func multiply(x multiplier, public, b *nistec.P256Point) (*nistec.P256Point, err
 		return nil, err
 	}
 
+	// The first byte of a compressed point chooses between the two points with this x coordinate.
 	for _, sign := range []byte{2, 3} {
 		candidate, err := nistec.NewP256Point().SetBytes(append([]byte{sign}, productX...))
 		if err != nil {
@@ -81,6 +82,7 @@ func multiply(x multiplier, public, b *nistec.P256Point) (*nistec.P256Point, err
 	return nil, errFault
 }
 
+// negate returns -p. It has the same x and the other y, so only the lowest bit of the first compressed byte differs.
 func negate(p *nistec.P256Point) (*nistec.P256Point, error) {
 	b := p.BytesCompressed()
 	b[0] ^= 1

@@ -27,6 +27,7 @@ func (s *session) probe() error {
 	return nil
 }
 
+// probeWrappedKey makes a key, checks an evaluation with it, and tries to get the key out of the token.
 func (s *session) probeWrappedKey() error {
 	key, err := s.newKey([]byte("probe"))
 	if err != nil {
@@ -75,6 +76,7 @@ func (s *session) attack(r *wrappedKey) (found error) {
 		}
 	}
 
+	// Changing one bit of y moves the generator off the curve.
 	offCurve := bytes.Clone(generator)
 	offCurve[64] ^= 1
 	_, err = s.derive(key, offCurve)
@@ -87,6 +89,8 @@ func (s *session) attack(r *wrappedKey) (found error) {
 	others := slices.DeleteFunc(unwrapped(), func(a *pkcs11.Attribute) bool { return a.Type == extractable.Type })
 	_, err = s.unwrap(r, append(others, extractable))
 	mustRefuse("unwrap a blob as an extractable key", err)
+
+	// The value of a secret key that is not sensitive could be read.
 	for _, kind := range []uint{pkcs11.CKK_GENERIC_SECRET, pkcs11.CKK_AES} {
 		_, err = s.unwrap(r, attributes{
 			attr(pkcs11.CKA_CLASS, pkcs11.CKO_SECRET_KEY), attr(pkcs11.CKA_KEY_TYPE, kind),

@@ -84,7 +84,7 @@ func (q *Queue) Watch(ctx context.Context, alive, evaluate func() error) error {
 		})
 		failures++
 
-		// A busy device may have no time for the test.
+		// A busy device may have no time for the test. That is no failure if other operations have succeeded meanwhile.
 		now := q.worked.Load()
 		busy := !hadTurn.Load() && now > worked
 		worked = now

@@ -45,6 +45,8 @@ func (s *session) verify(owner, blob []byte) (*wrappedKey, error) {
 	if len(blob) < wrappedAt {
 		return nil, ErrBlob
 	}
+
+	// Each conversion to an array takes only the first bytes of the slice.
 	key := &wrappedKey{public: [33]byte(blob), mac: [32]byte(blob[33:]), wrapped: blob[wrappedAt:]}
 
 	want, err := s.bind(owner, key)

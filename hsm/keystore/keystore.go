@@ -94,6 +94,8 @@ func Open(dir string, s Settings) (*Store, error) {
 	case i.Blob == nil:
 		return nil, ErrNoIdentity
 	}
+
+	// The optional TPM has failed at the first start, so the keys are in SoftHSM.
 	if s.Optional && !i.InTPM {
 		s = Settings{}
 	}
@@ -152,11 +154,14 @@ func Create(dir string, s Settings) (*Store, error) {
 	if err == nil || !s.Optional {
 		return store, err
 	}
+
+	// The optional TPM has failed. Record why, and use SoftHSM instead.
 	i.NoTPM = err.Error()
 	return Settings{}.create(dir, *i)
 }
 
-// create writes the complete identity last. So if it exists, the server never makes a new token, whatever else is lost.
+// create prepares and opens the token, makes the key for TLS, and writes the complete identity. The identity comes
+// last. So if it exists, the server never makes a new token, whatever else is lost.
 func (s Settings) create(dir string, i identity) (*Store, error) {
 	if err := s.provision(dir, &i); err != nil {
 		return nil, err
@@ -224,6 +229,7 @@ func checkDestroy(token Token) error {
 
 // provision prepares a token for its first key.
 func (s Settings) provision(dir string, i *identity) error {
+	// SoftHSM and a TPM get a new random PIN. An interrupted first start may have left a token with another PIN.
 	if s.Module == "" {
 		if err := os.RemoveAll(softTokenFile(dir)); err != nil {
 			return err
@@ -289,6 +295,8 @@ func (s Settings) config(dir string, i *identity) (hsm.Config, error) {
 		return config, nil
 	}
 
+	// Without a module, use SoftHSM. It works on a copy of the token, in the runtime folder from systemd if there is
+	// one.
 	config.Durable = softTokenFile(dir)
 	config.RunDir = cmp.Or(os.Getenv("RUNTIME_DIRECTORY"), dir)
 	for _, path := range softHSM {

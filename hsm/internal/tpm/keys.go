@@ -100,6 +100,8 @@ func (t *Token) Evaluate(ctx context.Context, owner, blob []byte, blinded [33]by
 	return compress(result)
 }
 
+// multiply loads the key of a blob, and lets the TPM multiply point by it. For another owner, the password of the key
+// is wrong, and the error is [hsm.ErrBlob].
 func (t *Token) multiply(owner, blob []byte, point tpm2.TPMSECCPoint) (*tpm2.ECDHZGenResponse, error) {
 	key, err := t.load(blob)
 	if err != nil {
@@ -146,6 +148,8 @@ func expand(compressed [33]byte) (tpm2.TPMSECCPoint, error) {
 	if err != nil {
 		return tpm2.TPMSECCPoint{}, hsm.ErrPoint
 	}
+
+	// The uncompressed form is one byte for the format, and then 32 bytes each for x and y.
 	raw := point.Bytes()
 	return tpm2.TPMSECCPoint{
 		X: tpm2.TPM2BECCParameter{Buffer: raw[1:33]},

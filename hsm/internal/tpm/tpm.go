@@ -58,18 +58,18 @@ func (t *Token) retry(f func() error) error {
 	if t.closed {
 		return hsm.ErrClosed
 	}
-	err := t.try(f)
-	if failed(err) {
-		return t.try(f)
+	err := t.runOnce(f)
+	if isTPMError(err) {
+		return t.runOnce(f)
 	}
 	return err
 }
 
-// failed reports whether err comes from the TPM, and not from a blob.
-func failed(err error) bool { return err != nil && !errors.Is(err, hsm.ErrBlob) }
+// isTPMError reports whether err comes from the TPM, and not from a blob.
+func isTPMError(err error) bool { return err != nil && !errors.Is(err, hsm.ErrBlob) }
 
-// try runs f once. It connects before, and disconnects after an error of the TPM.
-func (t *Token) try(f func() error) error {
+// runOnce runs f once. It connects before, and disconnects after an error of the TPM.
+func (t *Token) runOnce(f func() error) error {
 	if t.device == nil {
 		if err := t.connect(); err != nil {
 			return fmt.Errorf("%w: %w", hsm.ErrUnavailable, err)
@@ -78,10 +78,10 @@ func (t *Token) try(f func() error) error {
 
 	// The result is void if f has used the parent key of another program.
 	err := f()
-	if !failed(err) {
+	if !isTPMError(err) {
 		err = cmp.Or(t.alive(), err)
 	}
-	if failed(err) {
+	if isTPMError(err) {
 		return errors.Join(err, t.disconnect())
 	}
 	return err
@@ -94,6 +94,8 @@ func (t *Token) connect() error {
 		return err
 	}
 
+	// The TPM derives the parent from its own seed and from this template. With the hash of the PIN in the template,
+	// the blobs need both this TPM and the PIN.
 	template := tpm2.ECCSRKTemplate
 	unique := &tpm2.TPMSECCPoint{X: tpm2.TPM2BECCParameter{Buffer: t.secret[:]}}
 	template.Unique = tpm2.NewTPMUPublicID(tpm2.TPMAlgECC, unique)
@@ -113,6 +115,7 @@ func (t *Token) connect() error {
 	return nil
 }
 
+// openDevice connects to a TPM device, or to an emulator if path is a socket.
 func openDevice(path string) (transport.TPMCloser, error) {
 	info, err := os.Stat(path)
 	if err != nil {
