@@ -32,7 +32,8 @@ func (l *Log) Propose(ctx context.Context, command []byte) error {
 	defer l.removeCaller(key, p)
 
 	for {
-		// Other members give their commands to the leader in a reply.
+		// A leader appends its commands itself. A follower only waits here: [transport.deliver] gives its commands to
+		// the leader, in the reply to the next append.
 		if l.raft.State() == raft.Leader {
 			l.order(l.due())
 		}
@@ -75,7 +76,8 @@ func (l *Log) removeCaller(command string, p *proposal) {
 
 // apply handles committed commands, and ends their proposals. index is the last committed entry.
 func (l *Log) apply(commands [][]byte, index uint64) {
-	// Followers learn with the next entry that these are committed. If none comes soon, an empty one saves them the wait.
+	// Followers learn that entries are committed only from the next message of the leader. If no other entry follows
+	// soon, the leader appends an empty entry, so that they need not wait.
 	time.AfterFunc(10*time.Millisecond, func() {
 		if l.raft.State() == raft.Leader && l.raft.LastIndex() == index {
 			l.raft.Apply(nil, 0)
@@ -97,7 +99,8 @@ func (l *Log) apply(commands [][]byte, index uint64) {
 	}
 }
 
-// due returns commands that the leader must get now, at most maxEntries.
+// due returns the waiting commands that were never sent to a leader, or not within resendAfter. It returns at most
+// maxEntries, and marks them as sent.
 func (l *Log) due() (commands [][]byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -99,6 +99,7 @@ func Start(config Config) (*Log, error) {
 	return l, nil
 }
 
+// startRaft starts the library. An empty log first gets the entry that names the members.
 func (l *Log) startRaft() (err error) {
 	config := l.raftConfig()
 	l.transport = newTransport(l, config.LocalID)
@@ -194,8 +195,10 @@ type consumer struct{ log *Log }
 
 // ApplyBatch implements [raft.BatchingFSM].
 func (c consumer) ApplyBatch(entries []*raft.Log) []any {
+	// Raft may call this method before Start has set the field raft, which apply uses.
 	<-c.log.started
 
+	// Leave out the entries of raft itself, and the empty entries from [Log.apply].
 	var commands [][]byte
 	for _, e := range entries {
 		if e.Type == raft.LogCommand && len(e.Data) > 0 {

@@ -161,7 +161,8 @@ func (s *store) apply(c *change, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// The entries follow each other, and only a few bytes come before them.
+	// Find the position of each entry in the file. The encoded entries follow each other without gaps, so it is enough
+	// to search body for the first entry.
 	offset := s.size + headerSize
 	if len(c.Entries) > 0 {
 		offset += bytes.Index(body, c.Entries[0])
@@ -212,6 +213,7 @@ func (s *store) GetLog(index uint64, e *raft.Log) error {
 
 func (s *store) StoreLog(e *raft.Log) error { return s.StoreLogs([]*raft.Log{e}) }
 
+// StoreLogs appends entries in one durable write. The first entry must directly follow the last stored entry.
 func (s *store) StoreLogs(entries []*raft.Log) error {
 	if last, _ := s.LastIndex(); entries[0].Index != last+1 {
 		return fmt.Errorf("entry %d cannot follow entry %d", entries[0].Index, last)

@@ -118,6 +118,7 @@ func (t *transport) answer(r *http.Request) (*reply, error) {
 		return nil, errors.New("the member has another log")
 	}
 
+	// Take one of the sender's slots before the message is read into memory.
 	select {
 	case member.calls <- struct{}{}:
 		defer func() { <-member.calls }()
@@ -157,7 +158,10 @@ func (t *transport) deliver(request raft.WithRPCHeader) (*reply, error) {
 	return answer, cmp.Or(result.Error, err)
 }
 
-// ask sends a message, and decodes the response of raft. term is the term in the response, which raft would adopt.
+// ask sends a message to a member, and decodes the answer of its raft into response. If this member leads, ask also
+// appends the commands that came with the reply.
+//
+// term points to the term field of response. Raft would adopt that term, so ask fails if it is too high.
 func (t *transport) ask(to raft.ServerID, m *message, response any, term *uint64) error {
 	if err := t.log.Err(); err != nil {
 		return err
