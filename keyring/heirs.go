@@ -68,6 +68,8 @@ func NewKitWithID(key seal.Key, id []byte) *Kit {
 func (k *Kit) Sheet(key seal.Key, person int) (s HeirSheet) {
 	raw := key.Bytes()
 	secret := k.derive(raw[:], 16, "sheet v1 %d", person)
+
+	// Numbers 2 to 9 each carry two bytes of the secret.
 	for i := range s[1:] {
 		s[i+1] = binary.BigEndian.Uint16(secret[2*i:])
 	}
@@ -130,6 +132,8 @@ func (s *HeirSheet) Set(n int, text string) error {
 	}
 
 	number, _ := strconv.Atoi(text) // never fails for six digits
+
+	// See [HeirSheet.Number]. The remainder must be the position, and number 1 must contain a person from 1 to 3.
 	value, position := number/checkPrime, number%checkPrime
 	namesNobody := n == 1 && value>>checksumBits == 0
 	if position != n || value > math.MaxUint16 || namesNobody {
@@ -218,6 +222,8 @@ func removeKit(ctx context.Context, b upstream.Backend, keys *seal.Keys) error {
 		return nil
 	}
 
+	// A newer method without a kit replaces the method with the kit. Deleting the method would not be enough, because
+	// the next merge with an old copy would bring it back.
 	withoutKit := new(Profile).mergeSigned(keys, copies).With(Method{Kind: MethodHeirs})
 	_, err = SyncProfile(ctx, b, keys, withoutKit)
 	return err

@@ -196,6 +196,8 @@ func (r *Ring) EndRecovery() error {
 	})
 }
 
+// begin stores the first keys of a machine. If the machine has another key, begin fails, unless that key comes from an
+// unfinished recovery. Then it moves the keys of that recovery to [State.Aside].
 func (r *Ring) begin(p Profile, keys []seal.Key, recovering bool) error {
 	return r.change(func(s *State) error {
 		hasOtherKey := len(s.Own) > 0 && !slices.ContainsFunc(keys, s.Own[0].Equal)

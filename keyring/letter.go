@@ -42,6 +42,8 @@ If a password must stay secret until then, write where its paper is.)`
 func LetterForHeirs(text string) string {
 	// An editor may have added a byte order mark, or changed the line breaks.
 	text = strings.ReplaceAll(strings.TrimPrefix(text, "\ufeff"), "\r\n", "\n")
+
+	// Remove the note even if an editor has wrapped its lines differently.
 	note := strings.Join(strings.Fields(regexp.QuoteMeta(letterNote)), `\s+`)
 	text = regexp.MustCompile(note).ReplaceAllString(text, "")
 

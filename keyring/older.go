@@ -71,6 +71,7 @@ func storeOlder(ctx context.Context, b upstream.Backend, newest *seal.Keys, olde
 
 // markReplaced records in the repository of an old key that the key with the profile newest has replaced it.
 func markReplaced(ctx context.Context, b upstream.Backend, old *seal.Keys, newest Profile) error {
+	// Only a repository that exists at this target gets the mark.
 	objects, err := names(ctx, b, Folder(old.RepositoryID()), "", 1)
 	if err != nil {
 		return err

@@ -57,7 +57,8 @@ func NewProfile(keys *seal.Keys, host string, now time.Time, methods ...Method) 
 	return p.signed(keys)
 }
 
-// signed returns p as the profile of the repository of keys.
+// signed returns p as the profile of the repository of keys, with sorted methods and a valid MAC. The MAC covers the
+// encoding of the profile with an empty MAC field.
 func (p Profile) signed(keys *seal.Keys) Profile {
 	p.Repository = keys.RepositoryID()
 	p.MAC = ""
@@ -89,8 +90,9 @@ func (p Profile) With(m Method) Profile {
 // lastYear is the last year that JSON can store.
 const lastYear = 9999
 
-// after returns now, or a time after old if now is not a second later. It ignores an old at the end of the times that
-// JSON can store, because a thief with the key can write one.
+// after returns now, but at least a second after old. So a new time is later than the time that it replaces, even if
+// the clock is wrong. It ignores an old in the last year that JSON can store, because a thief with the key can write
+// such a time.
 func after(now, old time.Time) time.Time {
 	if next := old.Add(time.Second); next.After(now) && old.Year() < lastYear {
 		return next
@@ -101,12 +103,14 @@ func after(now, old time.Time) time.Time {
 // Merge combines two profiles of one key. For each kind of method, the newest counts. So machines need no lock, and an
 // old copy brings nothing back. The MAC of the result is not valid.
 func (p Profile) Merge(other Profile) Profile {
+	// The earlier creation counts. For equal times, the host decides, so that all machines get the same result.
 	otherIsFirst := cmp.Or(other.Created.Compare(p.Created), cmp.Compare(other.Host, p.Host)) < 0
 	if p.Created.IsZero() || otherIsFirst {
 		p.Created = other.Created
 		p.Host = other.Host
 	}
 
+	// Walk from the newest method to the oldest, and keep the first of each kind.
 	all := slices.Concat(p.Methods, other.Methods)
 	slices.SortFunc(all, Method.compare)
 	p.Methods = nil

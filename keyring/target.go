@@ -189,6 +189,7 @@ func opens(ctx context.Context, repo upstream.Backend, p Profile, keys *seal.Key
 		return true, nil
 	}
 
+	// The profile may be lost or damaged. The header of a sealed object also shows whether the keys fit.
 	for _, dir := range []string{"snapshots/", olderFolder} {
 		some, err := names(ctx, repo, dir, "", maxProbes)
 		if err != nil {

@@ -47,6 +47,7 @@ func loadCard(ctx context.Context, b upstream.Backend) (*client.Card, error) {
 		return nil, err
 	}
 
+	// The card is the last line. [SaveCard] writes an explanation above it.
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	card, err := client.ParseCard(lines[len(lines)-1])
 	if err != nil {
@@ -81,9 +82,12 @@ type Metadata struct {
 // maxOlder limits the keys in the metadata, which has about 2,000 bytes.
 const maxOlder = 8
 
-// UpdateMetadata adds missing targets and older keys to the vault's metadata. It removes the addresses in own that
-// targets lacks. It replaces an existing target only if replace returns true, because another machine may have stored
-// better access keys.
+// UpdateMetadata adds missing targets and older keys to the vault's metadata. targets are the present targets of this
+// machine, and own are the targets that it has stored before. A target in own is removed if targets lacks it, so the
+// targets of other machines stay.
+//
+// It replaces an existing target only if replace returns true, because another machine may have stored better access
+// keys.
 func UpdateMetadata(
 	ctx context.Context, v *client.Client, own, targets []MetadataTarget, replace func(old MetadataTarget) bool,
 ) error {
@@ -106,7 +110,7 @@ func UpdateMetadata(
 			}
 		}
 
-		// v.Keys begins with the newest key, which is not in the metadata.
+		// Append the older keys that the metadata lacks. v.Keys[0] is the newest key, so Older[0] is v.Keys[1].
 		for i := len(metadata.Older) + 1; i < len(v.Keys) && i <= maxOlder; i++ {
 			metadata.Older = append(metadata.Older, v.Keys[i][:])
 		}
