@@ -33,6 +33,7 @@ func positionOf(ctx context.Context) *position {
 	return new(position)
 }
 
+// mayGoBack reports whether an earlier answer exists to which Back can return, in these steps or in the outer steps.
 func (p *position) mayGoBack() bool {
 	if p == nil || p.settled {
 		return false
@@ -89,6 +90,8 @@ func Steps(ctx context.Context, steps ...Step) error {
 			last := len(p.asked) - 1
 			p.step = p.asked[last]
 			p.asked = p.asked[:last]
+
+		// These steps have no earlier question, so the outer steps go back.
 		case back:
 			return err
 		case err != nil:
@@ -102,6 +105,7 @@ func Steps(ctx context.Context, steps ...Step) error {
 		}
 	}
 
+	// An answer in these steps is also an answer in the outer step that runs them.
 	outer.answered = outer.answered || len(p.asked) > 0
 	return nil
 }

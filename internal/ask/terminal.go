@@ -124,14 +124,14 @@ func (t *Terminal) choose(ctx context.Context, s Screen) (Answer, error) {
 			return nil, err
 		}
 
-		n, notNumber := strconv.Atoi(line)
+		n, parseErr := strconv.Atoi(line)
 		switch {
 		case line == "":
 			values = t.list(s)
 			continue
 		case line == backLine && s.Back:
 			return nil, ErrBack
-		case notNumber == nil && n >= 1 && n <= len(values):
+		case parseErr == nil && n >= 1 && n <= len(values):
 			return Answer{values[n-1]}, nil
 		}
 
@@ -215,6 +215,7 @@ func (t *Terminal) readField(ctx context.Context, s Screen, f Field, check func(
 		prompt = fmt.Sprintf("%s (such as %s): ", f.Label, f.Example)
 	}
 
+	// In a hidden field, "b" could be a secret, so an empty line goes back.
 	read := t.readTrimmed
 	back := backLine
 	if f.Kind == Hidden {

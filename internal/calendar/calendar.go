@@ -34,6 +34,7 @@ func Parse(texts []string) (Schedule, error) {
 	return s, nil
 }
 
+// parse reads a time of day, which may follow a list of weekdays or ranges, as in "Mon,Thu..Sat 06:00".
 func parse(text string) (e Entry, err error) {
 	wrong := fmt.Errorf(`%q is not a time such as "02:30", "Sat 12:00", "Mon..Fri 20:15"`, text)
 	fields := strings.Fields(text)
@@ -62,6 +63,7 @@ func parse(text string) (e Entry, err error) {
 			return e, wrong
 		}
 
+		// A range may cross the end of the week, as in Fri..Mon.
 		for d := first; ; d = (d + 1) % 7 {
 			e.Days[d] = true
 			if d == last {
@@ -87,6 +89,7 @@ func day(name string) int {
 // returns the zero time.
 func (s Schedule) Next(t time.Time) (next time.Time) {
 	for _, e := range s {
+		// Look at today and seven more days, because today's time may be over, and come again only in a week.
 		for d := range 8 {
 			day := Day(t).AddDate(0, 0, d)
 			at := At(day, time.Duration(e.Hour)*time.Hour+time.Duration(e.Minute)*time.Minute, t.Location())
@@ -115,6 +118,8 @@ func At(day time.Time, clock time.Duration, zone *time.Location) time.Time {
 		return want.Add(-time.Duration(offset) * time.Second).In(zone)
 	}
 
+	// The offset may change on this day. Prefer the offset from before the change, unless only the later offset gives
+	// the wanted time.
 	before, after := by(-24*time.Hour), by(24*time.Hour)
 	if !wall(before).Equal(want) && wall(after).Equal(want) {
 		return after

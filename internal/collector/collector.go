@@ -27,6 +27,8 @@ func Limit() {
 	}
 }
 
+// adjust sets the growth of the heap for its present live size, and arranges to run again after the next collection. It
+// has a parameter only because [runtime.AddCleanup] passes one.
 func adjust(struct{}) {
 	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
 	metrics.Read(live)

@@ -102,6 +102,8 @@ func LoadNotify(file string) *User {
 
 	// If the file cannot be read, use the defaults.
 	d, _ := read(file)
+
+	// Decode each table separately, so that a mistake spoils only its own table. The last table ends with the text.
 	begin := 0
 	for _, next := range append(header.FindAllStringIndex(d.text, -1), []int{len(d.text)}) {
 		_ = toml.Unmarshal([]byte(d.text[begin:next[0]]), &told)
@@ -127,6 +129,7 @@ func (d *document) decode() (*User, error) {
 		return nil, &Error{File: d.file, Err: err}
 	}
 
+	// The messages of the library name Go types. Replace them with words for the user.
 	what := strings.TrimPrefix(first.Error(), "toml: ")
 	key := strings.Join(first.Key(), ".")
 	if _, unknown := errors.AsType[*toml.StrictMissingError](err); unknown {
@@ -190,6 +193,8 @@ func locate(text, field string) (at unstable.Position) {
 			name = table
 		}
 
+		// Build the full name of this line, such as ".folder[1].path". Each [[header]] begins the next table of its
+		// array.
 		var last *unstable.Node
 		for key := e.Key(); key.Next(); {
 			last = key.Node()
@@ -205,6 +210,7 @@ func locate(text, field string) (at unstable.Position) {
 			table = name
 		}
 
+		// The line matches if it names the field, or a table around it. The last match counts.
 		rest, isPrefix := strings.CutPrefix("."+field, name)
 		atBoundary := rest == "" || rest[0] == '.' || rest[0] == '['
 		if isPrefix && atBoundary {

@@ -41,18 +41,21 @@ func Edit(file string, change func(*User)) error {
 	if err != nil {
 		return err
 	}
-	before, err := d.complete(*u)
+
+	// Only the completed settings have the names of the folders. u stays without defaults, so that the file gets none.
+	completed, err := d.complete(*u)
 	if err != nil {
 		return err
 	}
 
-	for i, f := range before.Folders {
+	for i, f := range completed.Folders {
 		u.Folders[i].Name = f.Name
 	}
 	change(u)
 
-	s3 := before.S3
-	removesS3Target := before.hasTarget(s3.Target) && !u.hasTarget(s3.Target)
+	// The S3 endpoint must not lose its target while it is on. If it is off, it only forgets the target.
+	s3 := completed.S3
+	removesS3Target := completed.hasTarget(s3.Target) && !u.hasTarget(s3.Target)
 	if removesS3Target {
 		if s3.Listen != "" {
 			return fmt.Errorf("the S3 endpoint stores its buckets at %q; turn it off first: coffer s3 off", s3.Target)

@@ -47,12 +47,16 @@ func FolderName(path string) string {
 		return path
 	}
 	if rel, err := filepath.Rel(home, path); err == nil && filepath.IsLocal(rel) {
-		return strings.TrimSuffix("~/"+filepath.ToSlash(rel), "/.") // the same name on each system
+		// The name has slashes on each system. The home folder itself becomes "~".
+		return strings.TrimSuffix("~/"+filepath.ToSlash(rel), "/.")
 	}
 	return filepath.FromSlash(path)
 }
 
+// complete sets the defaults of a folder, and reports mistakes to d. In errors, the name of each field begins with at,
+// such as "folder[1].". The set names collects all folders, to find a repeated folder.
 func (f *Folder) complete(d *document, at string, schedule []string, names map[string]bool) {
+	// A bucket cannot be watched for changes, so it is scanned more often than a folder.
 	if f.Bucket != "" {
 		f.Path = cmp.Or(f.Path, "/s3/"+f.Bucket)
 		f.Scan = cmp.Or(f.Scan, Duration(5*time.Minute))

@@ -61,6 +61,8 @@ func SessionBus() string {
 	return "unix:path=" + socket
 }
 
+// complete sets the defaults, and reports mistakes to d. Mail is off without a server, so most of its settings are
+// checked only with a server.
 func (n *Notify) complete(d *document) {
 	n.After = cmp.Or(n.After, Duration(10*time.Minute))
 	n.Remind = cmp.Or(n.Remind, Interval(3*day))

@@ -19,7 +19,8 @@ func home(variable, rest string) string {
 	}
 	dir, err := os.UserHomeDir()
 	if err != nil {
-		dir = "/" // the service of the whole machine has no $HOME, and needs none
+		// The service of the whole machine has no $HOME, and needs none.
+		dir = "/"
 	}
 	return filepath.Join(dir, rest, "coffer")
 }
@@ -30,7 +31,8 @@ func foreign(path string) bool {
 		return false
 	}
 
-	drive := path[0] | 0x20 // in lower case
+	// This bit turns an ASCII letter into lower case.
+	drive := path[0] | 0x20
 	isLetter := 'a' <= drive && drive <= 'z'
 	return isLetter && path[1] == ':' && (path[2] == '\\' || path[2] == '/')
 }

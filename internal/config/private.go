@@ -58,7 +58,9 @@ func Within(dir, path string) (rel string, ok bool) {
 	}
 
 	top := withoutLinks(dir)
-	topInfo, _ := os.Stat(top) // nil if it does not exist yet
+
+	// topInfo is nil if dir does not exist yet. Then only the names are compared.
+	topInfo, _ := os.Stat(top)
 
 	// Walk up from path, and collect the names on the way.
 	at := withoutLinks(path)

@@ -30,6 +30,8 @@ func ShareOf(path string) (share disk.Share, real string) {
 // shareAmong is like [ShareOf], for a list of shares in the order of mounting.
 func shareAmong(shares []disk.Share, path string) (found disk.Share, real string) {
 	real = resolveUpTo(shares, filepath.Clean(path))
+
+	// The innermost share counts. At the same mount point, a later share hides an earlier share.
 	for _, s := range shares {
 		contains := strings.HasPrefix(real+"/", s.Path+"/")
 		if contains && len(s.Path) >= len(found.Path) {
@@ -41,6 +43,8 @@ func shareAmong(shares []disk.Share, path string) (found disk.Share, real string
 
 // resolveUpTo replaces the symlinks in path, from the left, until it reaches one of the shares.
 func resolveUpTo(shares []disk.Share, path string) string {
+	// path[:end] grows by one name at a time. Reading a link inside a share could block, so the loop stops at a mount
+	// point.
 	links := 0
 	for end := 1; len(shares) > 0 && end <= len(path) && links < maxLinks; end++ {
 		if end < len(path) && path[end] != '/' {
@@ -59,6 +63,8 @@ func resolveUpTo(shares []disk.Share, path string) string {
 		if !filepath.IsAbs(target) {
 			target = filepath.Join(filepath.Dir(at), target)
 		}
+
+		// The target may contain symlinks itself, so begin again from the left.
 		path = filepath.Join(target, path[end:])
 		end = 0
 		links++

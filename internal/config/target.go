@@ -143,6 +143,8 @@ type Limit struct {
 	Download Rate  `toml:"download,omitempty"` // 0: no limit
 }
 
+// complete checks a target, expands its paths, and reports mistakes to d. In errors, the name of each field begins with
+// at, such as "target[1].". The set names collects all targets, to find a repeated name.
 func (t *Target) complete(d *document, at string, names map[string]bool) {
 	d.unique(at+"name", t.Name, nameForm, names)
 

@@ -23,6 +23,8 @@ func (d Duration) String() string {
 	if d > 0 && time.Duration(d)%day == 0 {
 		return fmt.Sprintf("%dd", time.Duration(d)/day)
 	}
+
+	// Drop the zeros at the end: "1h0m0s" becomes "1h".
 	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(time.Duration(d).String())
 }
 
@@ -83,6 +85,7 @@ type Size int64
 
 // String returns an exact value, with a unit if possible.
 func (s Size) String() string {
+	// The library rounds, so use its text only if that text gives the same size again.
 	for _, text := range []string{humanize.IBytes(uint64(s)), humanize.Bytes(uint64(s))} {
 		if n, _ := humanize.ParseBytes(text); Size(n) == s {
 			return strings.NewReplacer(".0 ", "", " ", "").Replace(text)

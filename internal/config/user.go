@@ -69,7 +69,8 @@ func (s *S3) URL() string {
 		return scheme + s.Listen
 	}
 
-	_, port, _ := net.SplitHostPort(s.Listen) // Everywhere has parsed it
+	// Everywhere has parsed the address, so this cannot fail.
+	_, port, _ := net.SplitHostPort(s.Listen)
 	return scheme + net.JoinHostPort("127.0.0.1", port)
 }
 
@@ -218,7 +219,8 @@ func (u *User) completeLimits(d *document) {
 	}
 }
 
-// completeS3 has a document of its own, because its mistakes are for [S3.Check].
+// completeS3 sets the defaults of the S3 endpoint, and checks its settings. d is a separate document, so a mistake does
+// not prevent backups. [S3.Check] returns the mistake instead.
 func (u *User) completeS3(d document) {
 	s := &u.S3
 	s.Keys = slices.Clone(s.Keys)
@@ -245,6 +247,8 @@ func (u *User) completeS3(d document) {
 		d.fail("s3.tls_cert", "tls_cert and tls_key belong together")
 	}
 
+	// A listener on all addresses is exempt. Without TLS or allow_plain, it accepts only this machine and its
+	// containers.
 	onNetwork := s.Listen != "" && !isLoopback(s.Listen) && !s.Everywhere()
 	if onNetwork && s.TLSCert == "" && !s.AllowPlain {
 		d.fail("s3.listen", "%q can be reached from other machines: that needs tls_cert and tls_key, "+

@@ -29,7 +29,8 @@ func fileSystems() ([]unix.Statfs_t, error) {
 
 // bsdShares returns the file systems that are not local.
 func bsdShares() (all []Share) {
-	table, _ := fileSystems() // as on Linux, no share is known after an error
+	// As on Linux, no share is known after an error.
+	table, _ := fileSystems()
 	for _, m := range table {
 		kind := unix.ByteSliceToString(m.Fstypename[:])
 		if m.Flags&unix.MNT_LOCAL == 0 && kind != "devfs" {
@@ -79,7 +80,9 @@ func syncFS(int) error { return unix.Sync() }
 // Unportable returns why other systems cannot read the disk at path. It returns "" for FAT, exFAT and NTFS.
 func Unportable(path string) string {
 	var st unix.Statfs_t
-	_ = unix.Statfs(path, &st) // after an error, the file system has no name
+
+	// After an error, the file system has no name.
+	_ = unix.Statfs(path, &st)
 	switch kind := unix.ByteSliceToString(st.Fstypename[:]); kind {
 	case "msdos", "msdosfs", "exfat", "ntfs":
 		return ""

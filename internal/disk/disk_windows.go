@@ -22,6 +22,7 @@ func List() ([]Disk, error) {
 	return all, nil
 }
 
+// drive describes the drive with a name such as "E:". ok is false unless it is a local disk with a file system.
 func drive(name string) (d Disk, ok bool) {
 	d = Disk{Path: name + `\`}
 	root, err := windows.UTF16PtrFromString(d.Path)
@@ -38,9 +39,11 @@ func drive(name string) (d Disk, ok bool) {
 	err = windows.GetVolumeInformation(root, &label[0], uint32(len(label)), &serial, nil, &flags,
 		&system[0], uint32(len(system)))
 	if err != nil || serial == 0 {
-		return d, false // for example, an empty card reader
+		// An empty card reader is one example.
+		return d, false
 	}
 
+	// Write the serial number as Linux does: in two groups for FAT and exFAT, and with all 64 bits for NTFS.
 	d.UUID = fmt.Sprintf("%04X-%04X", serial>>16, serial&0xffff)
 	if windows.UTF16ToString(system[:]) == "NTFS" {
 		d.UUID = cmp.Or(ntfsSerial(name), d.UUID)

@@ -49,7 +49,9 @@ func Drives(path string) []string {
 	switch source := m.source; m.kind {
 	case "":
 		return nil
-	case "btrfs": // it has no device number, and may have several devices
+
+	// btrfs has no device number, and may have several devices. sysfs lists them in one folder.
+	case "btrfs":
 		if device, err := filepath.EvalSymlinks(source); err == nil {
 			source = device
 		}
@@ -61,6 +63,8 @@ func Drives(path string) []string {
 	case "zfs":
 		pool, _, _ := strings.Cut(source, "/")
 		return []string{"zfs " + pool}
+
+	// These file systems have no block device, so each counts as a drive of its own.
 	case "overlay", "tmpfs":
 		return []string{m.number}
 	}
@@ -73,6 +77,8 @@ func drivesOf(link string) []string {
 	if err != nil {
 		return nil
 	}
+
+	// In sysfs, a partition is a folder in its drive, and "slaves" lists the devices on which a device is built.
 	if _, err := os.Stat(filepath.Join(device, "partition")); err == nil {
 		device = filepath.Dir(device)
 	}

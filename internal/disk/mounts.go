@@ -35,6 +35,7 @@ func mounts() (all []mount, err error) {
 			continue
 		}
 
+		// Both the mount and the file system have options, and either can be read-only.
 		options := strings.Split(ofMount[5]+","+ofFS[len(ofFS)-1], ",")
 		all = append(all, mount{
 			number:   ofMount[2],

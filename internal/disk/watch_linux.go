@@ -58,6 +58,7 @@ func Watch(ctx context.Context, fn func()) error {
 // The other end of the pipe interrupt must be closed when ctx is done.
 func awaitChange(ctx context.Context, table, devices, interrupt int) error {
 	for ctx.Err() == nil {
+		// The mount table signals a change with POLLPRI. poll reports a closed pipe without being asked for it.
 		fds := []unix.PollFd{
 			{Fd: int32(table), Events: unix.POLLPRI},
 			{Fd: int32(devices), Events: unix.POLLIN},

@@ -22,13 +22,15 @@ func WriteFile(path string, data []byte, perm os.FileMode) (err error) {
 	temp := f.Name()
 	defer func() {
 		if err != nil {
-			_ = os.Remove(temp) // the first error is more useful
+			// If the removal fails, too, the first error is more useful.
+			_ = os.Remove(temp)
 			err = fmt.Errorf("writing %s: %w", path, err)
 		}
 	}()
 
 	if uid, gid := OtherOwner(filepath.Dir(path)); uid != 0 {
-		_ = f.Chown(uid, gid) // if this fails, the file belongs to root
+		// If this fails, the file belongs to root.
+		_ = f.Chown(uid, gid)
 	}
 	err = writeAndSync(f, data, perm)
 	if err := errors.Join(err, f.Close()); err != nil {

@@ -25,7 +25,9 @@ func OtherOwner(dir string) (uid, gid int) {
 // SyncNames is like [SyncDir], for an open folder.
 func SyncNames(dir *os.File) error {
 	err := dir.Sync()
-	if errors.Is(err, syscall.EINVAL) { // this file system cannot sync folders
+
+	// EINVAL means that this file system cannot sync folders.
+	if errors.Is(err, syscall.EINVAL) {
 		return nil
 	}
 	return err

@@ -35,6 +35,7 @@ func open(path string, wait, shared bool) (unlock func(), err error) {
 	return func() { f.Close() }, nil
 }
 
+// openOrCreate opens the lock file. If root creates it in the folder of another user, the file belongs to that user.
 func openOrCreate(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
 	if errors.Is(err, os.ErrExist) {

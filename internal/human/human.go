@@ -67,6 +67,7 @@ func Moments(list []time.Time, now time.Time) []string {
 		texts[i] = When(t, now)
 	}
 
+	// The comparison needs the texts without seconds, so change a copy.
 	precise := slices.Clone(texts)
 	for i, t := range list {
 		likePrevious := i > 0 && texts[i-1] == texts[i]

@@ -25,6 +25,8 @@ func parseAgo(s string) (n int, unit string) {
 		n, _ = strconv.Atoi(m[1]) // at most four digits
 	}
 
+	// Only one of the two groups has matched. A unit is cut to its first letter, but "m" means minutes, so "month"
+	// stays.
 	unit = m[2] + m[3]
 	if unit != "month" {
 		unit = unit[:1]
@@ -44,6 +46,7 @@ func ParseUntil(s string, now time.Time) (time.Time, error) {
 		return now.Add(-time.Duration(n) * time.Hour), nil
 	}
 
+	// The period ends at midnight, unless the last word is a time of day.
 	end := 24 * time.Hour
 	hasClock := false
 	if len(words) > 0 {
@@ -78,6 +81,9 @@ func parseClock(word string) (end time.Duration, ok bool) {
 }
 
 // parseDay returns a [calendar.Day].
+//
+// s is in lower case: a word such as "yesterday", a distance such as "2 weeks ago", a weekday, or a date. An empty s
+// means today, but only if the user has given a time of day (hasClock).
 func parseDay(s string, today time.Time, hasClock bool) (time.Time, error) {
 	switch s {
 	case "":
@@ -101,6 +107,7 @@ func parseDay(s string, today time.Time, hasClock bool) (time.Time, error) {
 		return today.AddDate(-n, 0, 0), nil
 	}
 
+	// On a Monday, "monday" means today, and "last monday" means a week ago.
 	for back := range 8 {
 		day := today.AddDate(0, 0, -back)
 		name := strings.ToLower(day.Weekday().String())
@@ -115,6 +122,7 @@ func parseDay(s string, today time.Time, hasClock bool) (time.Time, error) {
 		}
 	}
 
+	// A date without a year means the last such day.
 	day, err := time.Parse("2 January", s)
 	day = time.Date(today.Year(), day.Month(), day.Day(), 0, 0, 0, 0, time.UTC)
 	if day.After(today) {

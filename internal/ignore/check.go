@@ -60,6 +60,8 @@ func (p *pattern) useless(folder, line string, rules Rules) (why, instead string
 		return `no path in a folder has "//", "." or ".."`, strings.TrimPrefix(path.Clean("/"+body), "/..")
 	}
 
+	// The folder's own path was removed from the patterns. If a pattern still begins with the same top directory, such
+	// as /home, the user has probably written the absolute path of another folder.
 	first, _, _ := strings.Cut(strings.TrimPrefix(folder, "/"), "/")
 	looksAbsolute := body[0] == '/' && len(p.segments) > 1 && first != "" && p.segments[0] == first
 	if looksAbsolute {
@@ -69,6 +71,9 @@ func (p *pattern) useless(folder, line string, rules Rules) (why, instead string
 	if !p.negate {
 		return "", ""
 	}
+
+	// A backup does not enter an excluded folder, so "!" cannot include a file in it. Check each folder above the file,
+	// up to the first wildcard.
 	for n := 1; n < len(p.segments); n++ {
 		above := strings.Join(p.segments[:n], "/")
 		if strings.ContainsAny(above, `*?[\`) {

@@ -31,7 +31,7 @@ func New(lines []string) (r Rules) {
 	return r
 }
 
-// parse returns false for a line without a pattern.
+// parse reads one line in the syntax of gitignore. ok is false for a comment, and for a line without a pattern.
 func parse(line string) (p pattern, ok bool) {
 	line = strings.TrimSuffix(line, "\r")
 	for strings.HasSuffix(line, " ") && !strings.HasSuffix(line, `\ `) {
@@ -48,6 +48,7 @@ func parse(line string) (p pattern, ok bool) {
 		return p, false
 	}
 
+	// A pattern without a slash matches at any depth, as if it began with "**/".
 	anchored := strings.Contains(line, "/")
 	line = strings.TrimLeft(line, "/")
 	p.segments = strings.Split(translate(line), "/")
@@ -103,6 +104,7 @@ func matchPath(segments, names []string) bool {
 			segment++
 			name++
 		case lastStar >= 0:
+			// After a mismatch, let the last "**" cover one more name.
 			afterStar++
 			segment = lastStar + 1
 			name = afterStar
@@ -135,6 +137,8 @@ func translate(pattern string) string {
 	return class.ReplaceAllStringFunc(pattern, func(s string) string {
 		match := class.FindStringSubmatch(s)
 		negation, members := match[1], match[2]
+
+		// This is an escaped character, or a bracket that begins no class. Both stand for themselves.
 		if members == "" {
 			return `\` + strings.TrimPrefix(s, `\`)
 		}

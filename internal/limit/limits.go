@@ -119,8 +119,8 @@ func (r reader) Read(p []byte) (int, error) {
 		return r.source.Read(p)
 	}
 	n, err := r.source.Read(p[:min(len(p), limitPiece)])
-	if late := r.rate.WaitN(r.ctx, n); late != nil {
-		return 0, late
+	if waitErr := r.rate.WaitN(r.ctx, n); waitErr != nil {
+		return 0, waitErr
 	}
 	return n, err
 }

@@ -93,10 +93,14 @@ func callBus(ctx context.Context, title, body string, urgent bool) error {
 	}
 	defer conn.Close()
 
+	// The specification calls 1 normal, and 2 critical.
 	urgency := byte(1)
 	if urgent {
 		urgency = 2
 	}
+
+	// The arguments of Notify are the program, the ID of a notification to replace (none), icon, title, body, actions,
+	// hints and timeout (the default). The body may contain markup, so it is escaped.
 	call := conn.Object("org.freedesktop.Notifications", "/org/freedesktop/Notifications").CallWithContext(ctx,
 		"org.freedesktop.Notifications.Notify", 0, "coffer", uint32(0), "drive-harddisk", title, html.EscapeString(body),
 		[]string{}, map[string]dbus.Variant{"urgency": dbus.MakeVariant(urgency)}, int32(-1))

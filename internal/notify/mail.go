@@ -14,6 +14,7 @@ import (
 	"coffer/internal/secret"
 )
 
+// sendMail sends a message as one mail to all recipients. If another attempt would not help, the error is a [refused].
 func sendMail(ctx context.Context, n *config.Notify, m Message) error {
 	c := &n.Mail
 	msg := mail.NewMsg()

@@ -82,7 +82,8 @@ type Message struct {
 func message(u *config.User, n Notice) Message {
 	m := Message{Event: string(n.Change), Time: time.Now().UTC(), Problems: []Problem{}}
 	if n.Change == News {
-		m.Text = n.Text // it stays on this desktop, so it may contain names
+		// News stays on this desktop, so it may contain names.
+		m.Text = n.Text
 		return m
 	}
 	if n.Change == Alert {
@@ -198,6 +199,7 @@ func (n *Notifier) Tell(ctx context.Context, u *config.User, notice Notice) {
 			continue
 		}
 
+		// Each message waits until the previous message of its channel is sent or given up.
 		before := n.last[ch.name]
 		done := make(chan struct{})
 		n.last[ch.name] = done

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	look    = 30 * time.Second // time between two checks of KeepAwake
-	timeout = 5 * time.Second  // for an answer of the system
+	checkEvery = 30 * time.Second // time between two checks of KeepAwake
+	timeout    = 5 * time.Second  // for an answer of the system
 )
 
 // Hold returns why backups over the network should wait, such as "on battery, 12 %", or "".
@@ -36,7 +36,7 @@ func KeepAwake(ctx context.Context, busy func() bool) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(look):
+		case <-time.After(checkEvery):
 		}
 
 		_, battery := onBattery()

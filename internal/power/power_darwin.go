@@ -11,7 +11,9 @@ import (
 func onBattery() (level int, ok bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	out, _ := exec.CommandContext(ctx, "/usr/bin/pmset", "-g", "batt").Output() // without an answer, backups continue
+
+	// Without an answer, backups continue.
+	out, _ := exec.CommandContext(ctx, "/usr/bin/pmset", "-g", "batt").Output()
 	return parsePmset(string(out))
 }
 

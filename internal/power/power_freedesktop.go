@@ -23,6 +23,7 @@ func onBattery() (level int, ok bool) {
 		return 0, false
 	}
 
+	// A laptop may have several batteries. The result is their average.
 	var sum, batteries int
 	discharging := false
 	for _, e := range entries {
@@ -37,7 +38,9 @@ func onBattery() (level int, ok bool) {
 		switch read("type") {
 		case "Battery":
 			level, err := strconv.Atoi(read("capacity"))
-			if err != nil || read("scope") == "Device" { // for example, the battery of a mouse
+
+			// The scope "Device" marks a battery that does not power the machine, as in a mouse.
+			if err != nil || read("scope") == "Device" {
 				continue
 			}
 			sum += level

@@ -31,7 +31,8 @@ func inhibitSleep(context.Context) (allow func()) {
 	const continuous, systemRequired = 0x80000000, 1
 	allowed := make(chan struct{})
 	go func() {
-		runtime.LockOSThread() // the request belongs to a thread
+		// The request belongs to a thread, so this goroutine keeps its thread until the request ends.
+		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
 		_, _, _ = setThreadExecutionState.Call(continuous | systemRequired) // fails only for wrong flags
 		<-allowed

@@ -76,8 +76,12 @@ func (r *Repo) Tree(ctx context.Context, id ID) ([]Node, error) {
 }
 
 // Size returns the length of a blob. It returns false if no index contains the blob.
+//
+// The length is that of the content, after decryption and decompression.
 func (r *Repo) Size(id ID) (int64, bool) {
 	p, ok := r.blobs[id]
+
+	// Only a compressed blob has its raw length in the index.
 	if p.raw > 0 {
 		return int64(p.raw), ok
 	}
@@ -146,7 +150,8 @@ const (
 	keptRanges = 8
 )
 
-// read returns the encrypted bytes of a blob.
+// read returns the encrypted bytes of a blob in the pack with this name. If no cached range contains the blob, read
+// fetches at least aheadBytes from its start, and drops the range that was unused for the longest time.
 func (c *cache) read(ctx context.Context, r *Repo, name string, p blobLocation) ([]byte, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

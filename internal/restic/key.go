@@ -38,6 +38,7 @@ func (k *key) open(b []byte) ([]byte, error) {
 	body := b[ivSize:end]
 	tag := [16]byte(b[end:])
 
+	// The one-time key of Poly1305-AES is r, followed by the IV encrypted with k.
 	block, err := aes.NewCipher(k.k[:])
 	if err != nil {
 		return nil, err
@@ -115,6 +116,7 @@ func openKey(b []byte, password string) (*key, error) {
 		return nil, fmt.Errorf("parameters of %.20q: %w", f.KDF, ErrCorrupt)
 	}
 
+	// The password gives the user's key, which decrypts the master key.
 	derived, err := scrypt.Key([]byte(password), f.Salt, f.N, f.R, f.P, 64)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)

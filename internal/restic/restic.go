@@ -96,6 +96,7 @@ func Open(ctx context.Context, f Files, password string) (*Repo, error) {
 	}
 	r := &Repo{files: f, zstd: decoder, blobs: make(map[ID]blobLocation)}
 
+	// This read only tests that there is a repository. checkVersion decrypts the file later.
 	_, err = r.whole(ctx, "config")
 	if errors.Is(err, ErrNotExist) {
 		return nil, fmt.Errorf("there is no restic repository: %w", err)
@@ -135,6 +136,7 @@ func (r *Repo) whole(ctx context.Context, name string) ([]byte, error) {
 	return r.read(ctx, name, 0, -1, maxFile)
 }
 
+// read returns n bytes of a file from the offset off, or the rest if n is negative. It fails for more than most bytes.
 func (r *Repo) read(ctx context.Context, name string, off, n, most int64) ([]byte, error) {
 	body, err := r.files.Get(ctx, name, off, n)
 	if err != nil {
@@ -253,6 +255,7 @@ type indexFile struct {
 	} `json:"packs"`
 }
 
+// readIndex reads all index files, and records the location of each blob in r.blobs.
 func (r *Repo) readIndex(ctx context.Context) error {
 	names, err := r.names(ctx, "index/")
 	if err != nil {

@@ -91,6 +91,8 @@ type body struct {
 	http2   bool      // then a deadline also ends a request whose handler is busy with something else
 }
 
+// Read applies the deadline. A stranger has one deadline for the whole body. A trusted client gets a new deadline for
+// each read.
 func (b *body) Read(p []byte) (int, error) {
 	if b.conn.trusted.Load() > 0 {
 		b.until = time.Now().Add(maxPause)
@@ -98,7 +100,8 @@ func (b *body) Read(p []byte) (int, error) {
 	_ = b.control.SetReadDeadline(b.until)
 	n, err := b.ReadCloser.Read(p)
 
-	// At the end, net/http reads to notice that the client hangs up. A timeout would look the same.
+	// After the body, net/http keeps reading to notice that the client hangs up, and a timeout would look the same.
+	// With HTTP/2, the deadline would also end a request whose handler is busy between two reads.
 	if err == io.EOF || b.http2 {
 		_ = b.control.SetReadDeadline(time.Time{})
 	}

@@ -13,6 +13,8 @@ import (
 // listener keeps at most maxConnections open. When another one arrives, it closes the oldest untrusted connection of
 // the address that has the most of them. So a stranger who opens many loses only his own. IPv6 addresses count by their
 // /64 network.
+//
+// An untrusted connection is called a stranger. A connection is trusted while one of its requests has called [Trust].
 type listener struct {
 	net.Listener
 	small bool // the limit is smallConnections
@@ -54,6 +56,7 @@ func (l *listener) admit(c *conn) (victim *conn) {
 		return nil
 	}
 
+	// Find the address with the most strangers. In a tie, prefer an address whose oldest stranger is not c itself.
 	most := l.strangers[c.from]
 	for _, all := range l.strangers {
 		if len(all) >= len(most) && all[0] != c {
@@ -63,6 +66,7 @@ func (l *listener) admit(c *conn) (victim *conn) {
 	return most[0]
 }
 
+// network returns the IPv4 address of a, or its IPv6 /64 network.
 func network(a net.Addr) netip.Prefix {
 	address, _ := netip.ParseAddrPort(a.String())
 	ip := address.Addr().Unmap().WithZone("")
@@ -73,11 +77,11 @@ func network(a net.Addr) netip.Prefix {
 // conn is a connection of a listener.
 type conn struct {
 	net.Conn
-	listener *listener
-	from     netip.Prefix
-	trusted  atomic.Int32 // number of running requests that have called Trust
-	closed   atomic.Bool
-	bound    atomic.Bool // a write deadline is set
+	listener         *listener
+	from             netip.Prefix
+	trusted          atomic.Int32 // number of running requests that have called Trust
+	closed           atomic.Bool
+	hasWriteDeadline atomic.Bool // a write deadline is set
 
 	ended context.Context // done when the connection is closed
 	end   context.CancelFunc
@@ -111,7 +115,8 @@ func (c *conn) forget() {
 	}
 }
 
-// update makes c the newest stranger, unless it is trusted or closed. It also frees places for other connections.
+// update moves c to the end of the strangers of its address, or removes it there if it is trusted or closed. It
+// subtracts places from the number of open connections: 1 if c was just closed, and otherwise 0.
 func (c *conn) update(places int) {
 	l := c.listener
 	l.mu.Lock()
@@ -130,20 +135,20 @@ func (c *conn) update(places int) {
 
 // SetDeadline implements [net.Conn].
 func (c *conn) SetDeadline(t time.Time) error {
-	c.bound.Store(!t.IsZero())
+	c.hasWriteDeadline.Store(!t.IsZero())
 	return c.Conn.SetDeadline(t)
 }
 
 // SetWriteDeadline implements [net.Conn].
 func (c *conn) SetWriteDeadline(t time.Time) error {
-	c.bound.Store(!t.IsZero())
+	c.hasWriteDeadline.Store(!t.IsZero())
 	return c.Conn.SetWriteDeadline(t)
 }
 
 // Write fails after maxPause, unless another deadline is set. A limit for responses would not be enough, because TLS
 // also writes when a client asks for new keys (RFC 8446, 4.6.3).
 func (c *conn) Write(b []byte) (int, error) {
-	if !c.bound.Load() {
+	if !c.hasWriteDeadline.Load() {
 		if err := c.Conn.SetWriteDeadline(time.Now().Add(maxPause)); err != nil {
 			return 0, err
 		}
@@ -151,7 +156,8 @@ func (c *conn) Write(b []byte) (int, error) {
 
 	n, err := c.Conn.Write(b)
 	if err != nil {
-		c.Close() // otherwise, TLS would continue to read
+		// Without this, TLS would continue to read.
+		c.Close()
 	}
 	return n, err
 }

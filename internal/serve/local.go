@@ -39,14 +39,17 @@ func isLocal(peer *net.TCPAddr) bool {
 		return true
 	}
 
-	route, err := net.DialUDP("udp", nil, (*net.UDPAddr)(peer)) // sends nothing
+	// This sends nothing. The system only chooses a route.
+	route, err := net.DialUDP("udp", nil, (*net.UDPAddr)(peer))
 	if err != nil {
 		return false
 	}
 	defer route.Close()
 
 	from := route.LocalAddr().(*net.UDPAddr).IP
-	if from.Equal(peer.IP) { // rootless containers connect from an address of the machine
+
+	// Rootless containers connect from an address of the machine.
+	if from.Equal(peer.IP) {
 		return true
 	}
 	return onlyBridgesHave(from, peer)

@@ -26,7 +26,9 @@ func Owner(local, remote string) string {
 
 	// A socket for IPv6 also speaks IPv4.
 	for _, file := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
-		table, _ := os.ReadFile(file) // absent on other systems
+		// Other systems lack these files. The wanted line describes the client's socket, so its source is the remote
+		// address.
+		table, _ := os.ReadFile(file)
 		from, to := kernelName(there, file), kernelName(here, file)
 		for line := range strings.Lines(string(table)) {
 			// A connection that is closed, or not yet accepted, has no inode. It may seem to belong to root.
@@ -48,6 +50,8 @@ func kernelName(a netip.AddrPort, file string) (text string) {
 	if strings.HasSuffix(file, "6") {
 		ip = ip.To16()
 	}
+
+	// The kernel prints each four bytes of the address as a number in the byte order of the processor.
 	for ; len(ip) > 0; ip = ip[4:] {
 		text += fmt.Sprintf("%08X", binary.NativeEndian.Uint32(ip))
 	}

@@ -48,6 +48,7 @@ func (s Server) build() *http.Server {
 		MaxHeaderBytes:    headerBytes,
 		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: maxStreams},
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			// Unwrap the connection down to the conn of the listener, which [Trust] and the limits need.
 			if t, ok := c.(*tls.Conn); ok {
 				c = t.NetConn()
 			}
@@ -85,6 +86,7 @@ func (s Server) Run(ctx context.Context, l net.Listener) error {
 		l = tls.NewListener(l, s.TLS)
 	}
 
+	// Running requests must outlive ctx, so that they can finish while the server stops.
 	base, cancelRequests := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelRequests()
 	server := s.build()
@@ -124,6 +126,7 @@ type connections struct {
 	changed chan struct{}          // holds one value
 }
 
+// note records the new state of a connection, and wakes [connections.drain].
 func (c *connections) note(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	switch state {

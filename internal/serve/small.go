@@ -61,6 +61,9 @@ func (l *smallTLSListener) Accept() (net.Conn, error) {
 
 	c := &smallConn{conn: accepted.(*conn), left: smallHandshakeBytes}
 	c.turn = l.turns[maphash.Comparable(l.seed, c.from)%uint64(len(l.turns))]
+
+	// crypto/tls calls VerifyConnection after the costly part of the handshake. So the limits of this connection end
+	// there.
 	config := l.config.Clone()
 	config.VerifyConnection = func(state tls.ConnectionState) error {
 		c.verified = true
@@ -91,7 +94,8 @@ func (c *smallConn) endTurn() {
 	}
 }
 
-// Read implements [net.Conn].
+// Read implements [net.Conn]. During the handshake, it limits the bytes, and returns them only when c has the turn of
+// its network. So crypto/tls computes only while c has the turn.
 func (c *smallConn) Read(b []byte) (int, error) {
 	if c.verified {
 		return c.conn.Read(b)

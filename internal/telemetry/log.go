@@ -16,7 +16,8 @@ import (
 func NewLogger(level zap.AtomicLevel) *zap.Logger {
 	toJournal, err := journal.StderrIsJournalStream()
 	if err != nil {
-		toJournal = false // the variable may come from another process
+		// The variable JOURNAL_STREAM may come from another process.
+		toJournal = false
 	}
 	return newLogger(zapcore.Lock(os.Stderr), level, toJournal, term.IsTerminal(int(os.Stderr.Fd())))
 }

@@ -31,9 +31,10 @@ func Eject(ctx context.Context, uuid string) error {
 			return fmt.Errorf("unmounting the disk: %w", err)
 		}
 
+		// The disk is safe to unplug now, so errors do not matter. A loop device supports neither call.
 		drive, _ := about["Drive"].Value().(dbus.ObjectPath)
 		if u.call(drive, "Drive.PowerOff") != nil {
-			_ = u.call(drive, "Drive.Eject") // a loop device supports neither
+			_ = u.call(drive, "Drive.Eject")
 		}
 		return nil
 	})
@@ -67,6 +68,8 @@ func Unmounted(ctx context.Context) ([]disk.Disk, error) {
 		about := interfaces[udisksName+".Block"]
 		fs, mountable := interfaces[udisksName+".Filesystem"]
 		points, _ := fs["MountPoints"].Value().([][]byte)
+
+		// The hints mark internal disks, and disks that a desktop should hide.
 		unsuitable := is(about, "HintIgnore") || is(about, "HintSystem") || is(about, "ReadOnly")
 		uuid := text(about, "IdUUID")
 		if !mountable || len(points) > 0 || unsuitable || uuid == "" {
