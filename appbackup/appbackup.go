@@ -109,7 +109,7 @@ func Open(c Config) (*Backup, error) {
 	device := key.Keys(seal.ID{})
 	name := device.Derive("app state folder v1")
 
-	// A binding only lends the bytes.
+	// Do not keep the slice, because gomobile lends its bytes only for this call.
 	c.DeviceKey = nil
 	dir := filepath.Join(c.StateDir, fmt.Sprintf("%s%x", phoneDirPrefix, name[:8]))
 	return &Backup{config: c, device: device, dir: dir}, nil
@@ -124,6 +124,8 @@ func (c *Config) check() error {
 		return fmt.Errorf("%w: Files must be an absolute path, or empty", ErrInput)
 	case hasFiles && nested(c.Files, c.StateDir):
 		return errNested
+
+	// A key of 32 equal bytes, such as zeros, is not random.
 	case len(c.DeviceKey) != seal.KeySize || bytes.Count(c.DeviceKey, c.DeviceKey[:1]) == seal.KeySize:
 		return fmt.Errorf("%w: DeviceKey must have 32 random bytes", ErrInput)
 	case c.Drive == nil || c.Data == nil:

@@ -86,6 +86,7 @@ func (c *driveCheck) newSample(name string, size int) *sample {
 	return s
 }
 
+// checkRanges stores the largest object, and reads its first byte, a middle part, its end and all of it.
 func (c *driveCheck) checkRanges(ctx context.Context) error {
 	large := c.newSample("packs/ab/large", checkBytes)
 	if err := c.put(ctx, large); err != nil {
@@ -102,6 +103,8 @@ func (c *driveCheck) checkRanges(ctx context.Context) error {
 	return c.awaitListing(ctx)
 }
 
+// checkNameTwice stores two objects with one name. The listing must show the second as the newest, and deleting the
+// first must not harm it.
 func (c *driveCheck) checkNameTwice(ctx context.Context) error {
 	older := c.newSample("twice.json", 100)
 	if err := c.put(ctx, older); err != nil {
@@ -121,6 +124,7 @@ func (c *driveCheck) checkNameTwice(ctx context.Context) error {
 		return err
 	}
 
+	// A drive that replaces objects gives both the same ID. Then there is no older object to delete.
 	if older.id != newer.id {
 		if err := c.delete(ctx, older.id); err != nil {
 			return err
@@ -129,6 +133,8 @@ func (c *driveCheck) checkNameTwice(ctx context.Context) error {
 	return c.compareRange(ctx, newer, 0, len(newer.data))
 }
 
+// checkManyObjects stores more objects than one page of a listing holds, in parallel. It reads a tenth of them, and
+// expects all in the listing.
 func (c *driveCheck) checkManyObjects(ctx context.Context) error {
 	var small []*sample
 	for i := range checkObjects {
@@ -204,6 +210,7 @@ func (c *driveCheck) cleanUp(ctx context.Context) error {
 	return inParallel(ctx, slices.Compact(ids), c.delete)
 }
 
+// compareRange returns an error unless Get returns exactly this range of the sample.
 func (c *driveCheck) compareRange(ctx context.Context, s *sample, offset, length int) error {
 	got, err := c.get(ctx, s.id, offset, length)
 	switch {

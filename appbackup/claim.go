@@ -18,6 +18,9 @@ import (
 
 // claim is the name of an object in the folder claimsFolder of a repository. The phone with the greatest claim owns the
 // backup. Each snapshot has the claim of its phone as its host. See backup/FORMAT.md.
+//
+// A claim has the form NUMBER-RANDOM, and each takeover increases the number. The number has a fixed width, so claims
+// can be compared as strings.
 type claim string
 
 const (
@@ -72,13 +75,16 @@ func (c *call) greatestClaim(ctx context.Context) (greatest claim, err error) {
 	if err != nil {
 		return "", err
 	}
+
+	// Counted are the snapshots that are not marked as deleted.
 	for _, s := range listing.Counted {
 		greatest = max(greatest, claimOf(s))
 	}
 	return greatest, nil
 }
 
-// takeOver makes this phone the owner of the backup, in the drive and then in the note. The caller saves the state.
+// takeOver makes this phone the owner of the backup. It creates a claim above all claims in the drive and in the
+// account's note, and writes it to both. The caller saves the state.
 func (c *call) takeOver(ctx context.Context) error {
 	greatest, err := c.greatestClaim(ctx)
 	if err != nil {
@@ -99,12 +105,15 @@ func (c *call) takeOver(ctx context.Context) error {
 		return err
 	}
 
-	// For an hour, the drive may list only a part of the old phone's last backup. The upkeep would take this for damage.
+	// Postpone the first upkeep. For an hour, the drive may list only a part of the old phone's last backup, and the
+	// upkeep would take this for damage.
 	c.Maintained = time.Now()
 	return c.saveEntry(ctx, n, position{})
 }
 
 // checkOwner returns [ErrMoved] or [ErrNoBackup] unless the drive shows that this phone owns the backup.
+//
+// The phone owns the backup while its claim exists, no claim is greater, and the drive has no newer repository.
 func (c *call) checkOwner(ctx context.Context) error {
 	newest, err := c.look(ctx)
 	if errors.Is(err, keyring.ErrNotSetUp) {
@@ -115,17 +124,18 @@ func (c *call) checkOwner(ctx context.Context) error {
 	}
 
 	// A late listing may still show a claim that was deleted, so the claim is read.
-	_, found, err := c.get(ctx, c.claimsPrefix()+string(c.Claim))
+	_, claimExists, err := c.get(ctx, c.claimsPrefix()+string(c.Claim))
 	if err != nil {
 		return err
 	}
 
-	// If the profile of this repository is lost, an older repository may come first.
-	other := newest.Repository != c.Profile.Repository
+	// Another repository comes first if it is newer, but also if the profile of this phone's repository is lost. So the
+	// times of their creation decide.
+	otherComesFirst := newest.Repository != c.Profile.Repository
 	switch {
-	case other && !found:
+	case otherComesFirst && !claimExists:
 		return errClaimGone
-	case other && !newest.Created.Before(c.Profile.Created):
+	case otherComesFirst && !newest.Created.Before(c.Profile.Created):
 		return fmt.Errorf("%w: another phone has begun a backup in this drive", ErrMoved)
 	}
 
@@ -135,7 +145,7 @@ func (c *call) checkOwner(ctx context.Context) error {
 		return err
 	case greatest > c.Claim:
 		return errRestoredElsewhere
-	case !found:
+	case !claimExists:
 		return errClaimGone
 	}
 	return nil

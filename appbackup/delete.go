@@ -41,6 +41,7 @@ func (b *Backup) Find(ctx context.Context) (found Found, err error) {
 	return found, err
 }
 
+// findInDrive describes the newest repository in the drive, from its public profile and the listing.
 func (c *call) findInDrive(ctx context.Context) (Found, error) {
 	there, err := c.look(ctx)
 	if err != nil {
@@ -61,6 +62,7 @@ func (c *call) findInDrive(ctx context.Context) (Found, error) {
 	return found, nil
 }
 
+// findInAccount describes the backup that the account's note names last, for a drive that has none.
 func (c *call) findInAccount(ctx context.Context) (Found, error) {
 	n, err := c.loadNote(ctx)
 	if err != nil {
@@ -132,7 +134,9 @@ func (b *Backup) Delete(ctx context.Context, id string) error {
 
 var errOtherID = fmt.Errorf("%w: Find does not return this ID", ErrInput)
 
-// checkDeletable returns an error unless this phone may delete a repository.
+// checkDeletable returns an error unless this phone may delete a repository. It refuses an unknown repository, the
+// backups of a computer, and a repository that is not the newest in the drive. In the state [On], the phone must still
+// be the owner. inDrive means that the drive has objects of the repository.
 func (c *call) checkDeletable(ctx context.Context, repository seal.ID, inDrive bool, n note) error {
 	newest, err := c.look(ctx)
 	driveIsEmpty := errors.Is(err, keyring.ErrNotSetUp)
@@ -163,7 +167,8 @@ func (c *call) checkDeletable(ctx context.Context, repository seal.ID, inDrive b
 	return nil
 }
 
-// checkNotMoved accepts a missing claim, because an interrupted Delete may have removed it.
+// checkNotMoved returns [ErrMoved] if the note or the drive shows that another phone owns the repository. It accepts a
+// missing claim, because an interrupted Delete may have removed it.
 func (c *call) checkNotMoved(ctx context.Context, repository seal.ID, n note) error {
 	if repository != c.Profile.Repository {
 		return fmt.Errorf("%w: this is the backup of another phone", ErrMoved)
@@ -181,6 +186,7 @@ func (c *call) checkNotMoved(ctx context.Context, repository seal.ID, n note) er
 	return nil
 }
 
+// deletePassword deletes the account in the vault, if the backup is on and has a password.
 func (c *call) deletePassword(ctx context.Context) error {
 	if c.State != On || !c.hasPassword() {
 		return nil
@@ -196,8 +202,9 @@ func (c *call) deletePassword(ctx context.Context) error {
 	return nil
 }
 
-// deleteObjects deletes the claims first, the oldest first, so that no phone writes any more. Then no snapshot outlasts
-// its data. The profiles go last, so that Find describes what is left.
+// deleteObjects deletes the objects of a repository in an order that is safe to interrupt. The claims go first, the
+// oldest first, so that no phone writes any more. The snapshots go before the data, so that no snapshot outlasts its
+// data. The profiles go last, so that Find describes what is left.
 func (c *call) deleteObjects(ctx context.Context, repository seal.ID, objects []upstream.Info) error {
 	rank := func(o upstream.Info) int {
 		switch {

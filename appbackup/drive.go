@@ -90,6 +90,9 @@ func ask[T any](ctx context.Context, b *driveBackend, what string, request func(
 		}
 		return fmt.Errorf("%s: %w: %v", what, backendErrorKind(err), err)
 	})
+
+	// The request has failed for good, which ends the whole call; see [Backup.do]. A full drive does not end it,
+	// because a prune can still free space.
 	if ctx.Err() == nil && (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrDenied)) {
 		b.failed(err)
 	}
@@ -118,6 +121,7 @@ func await[T any](ctx context.Context, request func() (T, error)) (none T, err e
 	}
 }
 
+// backendErrorKind returns the error of package upstream that corresponds to an error of a [Drive].
 func backendErrorKind(err error) error {
 	switch {
 	case errors.Is(err, ErrFull):
@@ -143,7 +147,7 @@ func (b *driveBackend) view(ctx context.Context, read func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
-	// The monotonic clock stands still while a phone sleeps.
+	// Round(0) makes the comparison use the wall clock, because the monotonic clock stands still while a phone sleeps.
 	if b.objects == nil || time.Since(b.listed.Round(0)).Abs() > listingLasts {
 		if err := b.list(ctx); err != nil {
 			return err
@@ -193,6 +197,8 @@ func (b *driveBackend) list(ctx context.Context) error {
 		return err
 	}
 
+	// Apply the objects from the oldest to the newest, and the recent changes last. So the last object of each name is
+	// the current one.
 	slices.SortFunc(all, func(a, b Object) int { return cmp.Or(a.Time.Compare(b.Time), cmp.Compare(a.ID, b.ID)) })
 	b.listed = began
 	b.objects = make(map[string][]Object)
@@ -209,6 +215,8 @@ func (b *driveBackend) list(ctx context.Context) error {
 // unlisted returns the changes that a listing lacks. It asks for each of their objects, because the drive may have lost
 // the object, or may be another drive. A backup must not rely on such an object.
 func (b *driveBackend) unlisted(ctx context.Context, changes []change, listing []Object) ([]change, error) {
+	// Compare only ID and size, because the time of a change comes from the clock of the phone. All deletions stay,
+	// because a late listing may still show their objects.
 	listed := make(map[Object]bool)
 	for _, o := range listing {
 		listed[Object{ID: o.ID, Size: o.Size}] = true
@@ -216,6 +224,7 @@ func (b *driveBackend) unlisted(ctx context.Context, changes []change, listing [
 	shown := func(c change) bool { return !c.Deleted && listed[Object{ID: c.ID, Size: c.Size}] }
 	changes = slices.DeleteFunc(changes, shown)
 
+	// Read one byte of each remaining upload. An empty object has no byte to read.
 	var requests errgroup.Group
 	requests.SetLimit(8)
 	for i, c := range changes {
@@ -234,7 +243,7 @@ func (b *driveBackend) unlisted(ctx context.Context, changes []change, listing [
 	return changes, requests.Wait()
 }
 
-// apply changes b.objects. The caller holds b.mu.
+// apply adds the object of a change to b.objects as the newest of its name, or removes it. The caller holds b.mu.
 func (b *driveBackend) apply(c change) {
 	b.objects[c.Name] = slices.DeleteFunc(b.objects[c.Name], func(o Object) bool { return o.ID == c.ID })
 	if !c.Deleted {
@@ -279,6 +288,7 @@ func (b *driveBackend) Head(ctx context.Context, name string) (upstream.Info, er
 	return o.info(), err
 }
 
+// Put stores an object, and then deletes the older objects of this name, because a drive may keep several.
 func (b *driveBackend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, options upstream.PutOptions,
 ) (upstream.Info, error) {
@@ -363,6 +373,7 @@ func (b *driveBackend) remove(ctx context.Context, objects []Object) error {
 			return err
 		}
 
+		// The time of a change says how long the recent changes must keep it.
 		o.Time = time.Now()
 		if err := b.record(change{Object: o, Deleted: true}); err != nil {
 			return err

@@ -79,6 +79,8 @@ func (c *call) prepareRepository(ctx context.Context) error {
 	if len(n.without(c.Profile.Repository).Entries) > 0 {
 		return fmt.Errorf("%w: the account knows a backup that is not in this drive", ErrExists)
 	}
+
+	// An interrupted call has chosen the repository already.
 	if !c.Profile.Created.IsZero() {
 		return nil
 	}
@@ -99,6 +101,8 @@ func withMethod(p keyring.Profile, kind string) keyring.Profile {
 	return p.With(keyring.Method{Kind: kind, Since: time.Now().UTC()})
 }
 
+// turnOn creates the repository in the drive, and makes this phone its owner. It saves the state [On] last, so that an
+// interrupted call can be repeated.
 func (c *call) turnOn(ctx context.Context) error {
 	if err := c.syncKeyFiles(ctx); err != nil {
 		return err
@@ -118,7 +122,8 @@ func (c *call) turnOn(ctx context.Context) error {
 	return c.save()
 }
 
-// syncKeyFiles writes the small public objects that are missing or out of date. The caller saves the state.
+// syncKeyFiles writes the small public objects that are missing or out of date: the id of the target, the profile, and
+// the drive's half of the card. The caller saves the state.
 func (c *call) syncKeyFiles(ctx context.Context) error {
 	_, err := keyring.LoadTarget(ctx, c.backend)
 	if errors.Is(err, keyring.ErrNotSetUp) {

@@ -130,7 +130,8 @@ func (c *call) updateNote(ctx context.Context, newest position) error {
 		return err
 	}
 
-	// The state comes first. Otherwise, it would look like an old copy after a kill.
+	// Save the state before the note. Otherwise, a kill could leave a note that is ahead of the state, and
+	// [call.checkEntry] would take the state for an old copy.
 	if newest.Order.After(c.Noted) {
 		c.Noted = newest.Order
 		if err := c.save(); err != nil {

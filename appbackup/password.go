@@ -77,6 +77,8 @@ func (b *Backup) SetPassword(ctx context.Context, password string) error {
 		if err := c.checkNewPassword(password); err != nil {
 			return err
 		}
+
+		// Only the owner may change the password, so ask both the drive and the account.
 		if err := c.openRepo(); err != nil {
 			return err
 		}
@@ -180,6 +182,7 @@ func (c *call) register(ctx context.Context, password string) error {
 	return nil
 }
 
+// half returns the drive's half of the card's code. It follows from the key, so it is the same for each card.
 func (c *call) half() protocol.Code { return protocol.CardHalf(c.key.Bytes()) }
 
 // setCard keeps the account's half of a card for the note.
@@ -224,6 +227,8 @@ func (b *Backup) UnlockWithPassword(ctx context.Context, password string) error 
 		if err != nil {
 			return err
 		}
+
+		// The profile in the drive is lost or forged. The key works without it, so make a new profile.
 		if !there.Describes(key) {
 			there = keyring.NewProfile(key.Keys(there.Repository), profileHost, time.Now())
 		}
@@ -237,7 +242,8 @@ func (b *Backup) UnlockWithPassword(ctx context.Context, password string) error 
 	})
 }
 
-// joinHalves returns the card of a repository.
+// joinHalves returns the card of a repository. It combines the half of the code in the account's note with the half in
+// the drive.
 func (c *call) joinHalves(ctx context.Context, repository keyring.Profile) (client.Card, error) {
 	n, err := c.loadNote(ctx)
 	if err != nil {
@@ -267,6 +273,8 @@ type passwordTry struct {
 	recovery *client.Recovery
 }
 
+// tryPassword asks the vault for the key. If too few servers answer, it keeps the recovery for the next call, so that
+// the same password costs no second try.
 func (c *call) tryPassword(ctx context.Context, card client.Card, password string) (*client.Recovery, seal.Key, error) {
 	if c.unanswered == nil || c.unanswered.card != card {
 		recovery, err := c.findVaultAccount(ctx, card)
@@ -290,6 +298,8 @@ func (c *call) tryPassword(ctx context.Context, card client.Card, password strin
 	return recovery, key, err
 }
 
+// findVaultAccount starts a recovery for the card. It reports an error without a code of its own as [ErrOffline],
+// unless the record needs a newer version of the app.
 func (c *call) findVaultAccount(ctx context.Context, card client.Card) (*client.Recovery, error) {
 	recovery, err := client.FindInApp(ctx, card, c.ticket)
 	if err == nil || codeOf(err) != ErrFailed || errors.Is(err, protocol.ErrRecordVersion) {
@@ -298,7 +308,8 @@ func (c *call) findVaultAccount(ctx context.Context, card client.Card) (*client.
 	return nil, fmt.Errorf("%w: no server of the vault answers at %s", ErrOffline, card.Address)
 }
 
-// checkVault lets the vault's client look after the password, and keeps the card in the note up to date.
+// checkVault runs [client.Client.Check], which may renew the record or replace the card. It then stores the present
+// card in the state and in the note. It fails if too few servers can return the key, so the next Run checks again.
 func (c *call) checkVault(ctx context.Context) error {
 	vault, err := c.joinVault(ctx)
 	if err != nil {

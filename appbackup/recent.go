@@ -33,6 +33,7 @@ func (r recentChanges) load() ([]change, error) {
 		return nil, fmt.Errorf("reading the recent changes: %w", err)
 	}
 
+	// Read from the end, so that the last change of each object is found first.
 	var changes []change
 	var lines [][]byte
 	seen := make(map[string]bool)

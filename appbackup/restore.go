@@ -64,6 +64,8 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 			return fmt.Errorf("%w: the old phone has made a backup during the download; repeat the call", ErrBusy)
 		}
 
+		// This phone continues the history of the old phone. If it has all files of the chosen backup, it records this,
+		// too.
 		if err := snapshot.Continue(c.dir, newest, time.Time{}); err != nil {
 			return fmt.Errorf("continuing the history of the backups: %w", err)
 		}
@@ -78,33 +80,41 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 }
 
 // chooseBackup returns the backup to restore, and the newest complete backup in the drive.
+//
+// Unless o accepts damage, it returns [ErrDamaged] if a newer backup may be missing or unreadable.
 func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newest *snapshot.Snapshot, err error) {
 	n, err := c.loadNote(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	noted := n.of(c.Profile.Repository).Newest
+	newestInNote := n.of(c.Profile.Repository).Newest
 
-	all, problem := c.repo.Snapshots(ctx)
-	if problem != nil && !isDamage(problem) {
-		return nil, nil, problem
+	// Damage to some snapshots does not end the search, because it may not affect the chosen backup.
+	all, listErr := c.repo.Snapshots(ctx)
+	if listErr != nil && !isDamage(listErr) {
+		return nil, nil, listErr
 	}
+
+	// Ignore checkpoints, and the snapshots of computers.
 	all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return s.Incomplete || claimOf(s) == "" })
 
-	var stored position
+	var newestInDrive position
 	for _, s := range all {
-		if positionOf(s).after(stored) {
+		if positionOf(s).after(newestInDrive) {
 			newest = s
-			stored = positionOf(s)
+			newestInDrive = positionOf(s)
 		}
 	}
-	if noted.after(stored) && !o.AcceptDamage {
-		return nil, nil, fmt.Errorf("%w: the drive lacks the backup of %s", ErrDamaged, noted.Time.Format(time.RFC3339))
+
+	// If the account's note knows a newer backup, the drive lists late or has returned to an older state.
+	if newestInNote.after(newestInDrive) && !o.AcceptDamage {
+		return nil, nil, fmt.Errorf("%w: the drive lacks the backup of %s",
+			ErrDamaged, newestInNote.Time.Format(time.RFC3339))
 	}
 
 	candidates := c.candidates(all, o.Before)
-	if len(candidates) == 0 && problem != nil {
-		return nil, nil, fmt.Errorf("%w: %v", ErrDamaged, problem)
+	if len(candidates) == 0 && listErr != nil {
+		return nil, nil, fmt.Errorf("%w: %v", ErrDamaged, listErr)
 	}
 	if len(candidates) == 0 {
 		return nil, nil, fmt.Errorf("%w: the drive has no finished backup for this time", ErrNoBackup)
@@ -115,10 +125,13 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 		return nil, nil, fmt.Errorf("choosing a backup: %w", err)
 	}
 	chosen = plan.Parts[0].Backup.Snapshot
+
+	// An unreadable snapshot may be newer than the chosen backup. A gap is another reason why the result may lack
+	// files.
 	switch {
 	case o.AcceptDamage:
-	case snapshot.MayHide(problem, chosen):
-		return nil, nil, fmt.Errorf("%w: %v", ErrDamaged, problem)
+	case snapshot.MayHide(listErr, chosen):
+		return nil, nil, fmt.Errorf("%w: %v", ErrDamaged, listErr)
 	case len(plan.Gaps) > 0:
 		return nil, nil, fmt.Errorf("%w: %s", ErrDamaged, plan.Gaps[0].Text)
 	}
@@ -161,6 +174,8 @@ func (c *call) restoreFiles(ctx context.Context, s *snapshot.Snapshot, acceptDam
 		return false, fmt.Errorf("%w: the backup has files, but Config.Files is empty", ErrInput)
 	}
 
+	// Skip each path that exists. Only a folder that is also a folder on the phone is entered, because it may lack
+	// files.
 	exists := func(path string, dir bool) bool {
 		info, err := os.Lstat(filepath.Join(c.config.Files, strings.TrimPrefix(path, filesName+"/")))
 		return err == nil && !(dir && info.IsDir())
@@ -173,6 +188,7 @@ func (c *call) restoreFiles(ctx context.Context, s *snapshot.Snapshot, acceptDam
 	return false, err
 }
 
+// restoreExport downloads the export of s into an empty folder, for [Data.Import].
 func (c *call) restoreExport(ctx context.Context, s *snapshot.Snapshot) error {
 	// An interrupted Import may have changed the last copy.
 	if err := os.RemoveAll(c.path(exportDir)); err != nil {
@@ -189,6 +205,7 @@ func (c *call) restoreExport(ctx context.Context, s *snapshot.Snapshot) error {
 // restoreArea restores one folder of a snapshot. It returns [ErrDamaged] only if damage is the reason for each file
 // that is missing.
 func (c *call) restoreArea(ctx context.Context, s *snapshot.Snapshot, o restore.Options) error {
+	// Keep the first failure that is no damage, such as a full phone. AcceptDamage must not accept it.
 	var once sync.Once
 	var failure error
 	o.Failed = func(path string, err error) {
@@ -218,6 +235,7 @@ func (c *call) restoreArea(ctx context.Context, s *snapshot.Snapshot, o restore.
 	return nil
 }
 
+// importExport passes the restored export to the app, deletes it, and changes the state to [On].
 func (c *call) importExport(ctx context.Context, s *snapshot.Snapshot) error {
 	if err := c.config.Data.Import(ctx, c.path(exportDir)); err != nil {
 		return fmt.Errorf("%w: Import: %v", ErrFailed, err)

@@ -37,6 +37,7 @@ var checkpointEvery = 30 * time.Second
 // that the drive has lost older backups. [ErrFailed] may mean that too few servers of the vault can return the key.
 func (b *Backup) Run(ctx context.Context) error { return b.do(ctx, On, (*call).run) }
 
+// run makes a backup if this phone is still the owner, and then does the upkeep.
 func (c *call) run(ctx context.Context) error {
 	if err := c.openRepo(); err != nil {
 		return err
@@ -55,6 +56,8 @@ func (c *call) run(ctx context.Context) error {
 		// Only the upkeep frees space. If it fails, too, the full drive is still the reason.
 		_ = c.clean(ctx)
 	}
+
+	// A snapshot that lacks some files comes with an error, but is recorded nevertheless.
 	if s == nil {
 		return err
 	}
@@ -106,6 +109,8 @@ func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 		// The app knows its deletions, so a large loss only sets a pin.
 		Losses: loss.Options{Cache: c.lossCache(), Accept: true},
 	})
+
+	// In this case, the snapshot is stored, but a prune may delete some of its data.
 	if errors.Is(err, snapshot.ErrUnconfirmed) {
 		return s, err
 	}
@@ -173,6 +178,7 @@ func (c *call) export(ctx context.Context) error {
 		return fmt.Errorf("%w: Export: %v", ErrFailed, err)
 	}
 
+	// The export must contain at least one file, and nothing except files and folders.
 	files := 0
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		switch {

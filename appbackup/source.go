@@ -73,6 +73,7 @@ func (s *appSource) open(name string) (areaDir, error) {
 	return areaDir{a, dir}, a.report(err)
 }
 
+// Dir opens the folder of an area, which stays open until the run ends; see [areaTop].
 func (s *appSource) Dir(name string) (tree.SourceDir, error) {
 	dir, err := s.open(name)
 	if err != nil {
@@ -89,6 +90,7 @@ type areaTop struct{ areaDir }
 
 func (areaTop) Close() error { return nil }
 
+// Stat fills e with the metadata of an area's folder. e keeps its name, whatever the real folder is called.
 func (s *appSource) Stat(name string, e *tree.Entry) error {
 	dir, err := s.open(name)
 	if err != nil {
@@ -108,7 +110,8 @@ func (*appSource) Close() error                         { return nil }
 
 func (a *area) isExport() bool { return a.failed != nil }
 
-// report returns err. The engine also asks for names that need not exist.
+// report returns err. If err means that the export cannot be read, report also ends the backup. The end of a file is no
+// such error, and neither is a missing file, because the engine also asks for names that need not exist.
 func (a *area) report(err error) error {
 	if a.isExport() && err != nil && err != io.EOF && !errors.Is(err, fs.ErrNotExist) {
 		a.failed(fmt.Errorf("%w: reading the export: %v", ErrFailed, err))
@@ -122,7 +125,11 @@ func (a *area) simplify(e *tree.Entry) {
 	e.GID = osfs.UnknownID
 	e.Xattrs = nil
 	e.Flags &^= tree.Linked | tree.Mounted
+
+	// The number of the file system belongs only to hard links and mounts, which are removed above.
 	e.Device = 0
+
+	// A new inode makes the engine read a file of the export again. The salt of Files is 0, which changes nothing.
 	if e.Type == tree.File {
 		e.Inode ^= a.salt
 	}
@@ -185,6 +192,8 @@ func (d areaDir) liveDatabase(name string) (database string, ok bool) {
 	}
 
 	exists := func(name string) bool { return d.dir.Stat(name, new(tree.Entry)) == nil }
+
+	// The file is either the log of a database, or a database that has a log.
 	if database, isLog := osfs.DatabaseOf(name); isLog && exists(database) {
 		return database, true
 	}

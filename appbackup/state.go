@@ -159,7 +159,8 @@ func (c *call) save() error {
 	return nil
 }
 
-// begin replaces all that this phone knows by a key. The caller saves the state.
+// begin erases the files of this device key, and starts a state that is [Off] and has only key. The caller saves the
+// state.
 func (c *call) begin(key seal.Key) error {
 	if err := c.erase(); err != nil {
 		return err

@@ -35,6 +35,7 @@ func (c *call) maintain(ctx context.Context) error {
 		return err
 	}
 
+	// Each upkeep reads the next part of the packs, so 26 of them read all data.
 	part := maintenance.Part{From: c.CheckFrom, Width: checkWidth}
 	report, err := c.repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Part: part})
 	if err != nil {
@@ -77,6 +78,8 @@ func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, 
 	if err != nil {
 		return false, err
 	}
+
+	// If chunks are still lost, a new backup stores those that the phone has. The second repair then gives up the rest.
 	if first.Chunks == 0 && len(first.Lost) == 0 {
 		return false, nil
 	}
@@ -99,8 +102,10 @@ func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, 
 	return second.Chunks > 0, lacking
 }
 
-// clean forgets the backups that no rule keeps, and frees their space a few days later.
+// clean forgets the backups that no rule keeps, and the expired backups of earlier phones. It then prunes, which frees
+// the space of backups that were forgotten some days ago.
 func (c *call) clean(ctx context.Context) error {
+	// A pin keeps the last backup before many files were deleted.
 	pins := c.lossCache().Pins(c.repo.History(), source, time.Now())
 	rules := snapshot.ForgetOptions{Keep: keep, Host: string(c.Claim), Source: source, Pins: pins}
 	forgotten, err := c.repo.Forget(ctx, rules)
@@ -108,13 +113,14 @@ func (c *call) clean(ctx context.Context) error {
 		return fmt.Errorf("forgetting old backups: %w", err)
 	}
 
-	// The clock of the phone may have jumped, so the clock of the drive must agree.
-	owned, err := c.backend.age(ctx, c.claimsPrefix()+string(c.Claim))
+	// The backups of earlier phones expire by the clock of the phone, which may have jumped. So the drive must agree:
+	// by its clock, the claim of this phone must be old enough, too.
+	claimAge, err := c.backend.age(ctx, c.claimsPrefix()+string(c.Claim))
 	if err != nil {
 		return err
 	}
 	ids := c.expiredOfEarlierPhones(forgotten.Kept)
-	if len(ids) > 0 && owned >= earlierPhonesStay {
+	if len(ids) > 0 && claimAge >= earlierPhonesStay {
 		if _, err := c.repo.Forget(ctx, snapshot.ForgetOptions{IDs: ids}); err != nil {
 			return fmt.Errorf("forgetting the backups of earlier phones: %w", err)
 		}

@@ -171,6 +171,8 @@ func (v *localVault) startServer(ctx context.Context, dir string) (*node.Node, e
 	return server, nil
 }
 
+// newCertificate returns a self-signed certificate. It needs no name and no dates, because clients compare only its
+// key.
 func newCertificate() (tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
