@@ -557,11 +557,17 @@ func (u *undoer) finish() {
 // finish removes incomplete files from a directory, and gives it its attributes back.
 func (d *undoDir) finish() error {
 	err := d.removeTemps()
+	return errors.Join(err, d.resetAttributes())
+}
+
+// resetAttributes gives the directory the attributes that it had before the restore. If the restore has not recorded
+// them, it only resets the mode, if this process has changed it.
+func (d *undoDir) resetAttributes() error {
 	if d.was == nil {
-		if d.mode != 0 {
-			err = errors.Join(err, d.Chmod(d.mode))
+		if d.mode == 0 {
+			return nil
 		}
-		return err
+		return d.Chmod(d.mode)
 	}
 
 	was, _, err := tree.Decode(d.was)
