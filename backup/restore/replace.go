@@ -339,11 +339,21 @@ const (
 func (r *restorer) findOwn() {
 	r.own = make(map[linkKey]int)
 	for _, path := range r.options.Own {
-		r.markOwn(path, ownItself)
-		for path != filepath.Dir(path) {
-			path = filepath.Dir(path)
-			r.markOwn(path, ownInside)
+		r.markOwnPath(path)
+
+		// If the path leads through a symlink, a restore can reach the same files by their real path.
+		if resolved, err := filepath.EvalSymlinks(path); err == nil && resolved != path {
+			r.markOwnPath(resolved)
 		}
+	}
+}
+
+// markOwnPath notes one of coffer's own files, and the folders above it.
+func (r *restorer) markOwnPath(path string) {
+	r.markOwn(path, ownItself)
+	for path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+		r.markOwn(path, ownInside)
 	}
 }
 

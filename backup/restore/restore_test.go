@@ -324,6 +324,22 @@ func TestExactAndDiscard(t *testing.T) {
 	f.want(want)
 }
 
+// The user may have moved the state folder, and left a symlink in its place.
+func TestOwnFolderBehindSymlink(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"letter": "saved"})
+	f.backup()
+	f.write(map[string]string{"disk/state/key": "secret"})
+	link := filepath.Join(t.TempDir(), "state")
+	must(t, os.Symlink(filepath.Join(f.dir, "disk/state"), link))
+
+	f.restore(func(o *Options) {
+		o.Own = []string{link}
+		o.Exact = true
+	})
+	f.want(map[string]string{"letter": "saved", "disk/state/key": "secret"})
+}
+
 // If a restore replaces files on another file system, it keeps them in a folder there.
 func TestReplacedStaysOnItsDisk(t *testing.T) {
 	if !testuser.Alone(t) {
