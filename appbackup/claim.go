@@ -76,7 +76,7 @@ func (c *call) greatestClaim(ctx context.Context) (greatest claim, err error) {
 		return "", err
 	}
 
-	// Counted are the snapshots that are not marked as deleted.
+	// Counted contains the snapshots that no tombstone names.
 	for _, s := range listing.Counted {
 		greatest = max(greatest, claimOf(s))
 	}

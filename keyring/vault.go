@@ -83,8 +83,8 @@ type Metadata struct {
 const maxOlder = 8
 
 // UpdateMetadata adds missing targets and older keys to the vault's metadata. targets are the present targets of this
-// machine, and own are the targets that it has stored before. A target in own is removed if targets lacks it, so the
-// targets of other machines stay.
+// machine, and own are its present and former targets. A target in own is removed if targets lacks it, so the targets
+// of other machines stay.
 //
 // It replaces an existing target only if replace returns true, because another machine may have stored better access
 // keys.

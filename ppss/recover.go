@@ -55,8 +55,8 @@ type Answer struct {
 // answers. It returns [ErrSecret] if no t answers fit, and [ErrEnvelope] if the envelope is damaged. The answers must
 // come from different nodes.
 //
-// The caller must not take t from the record. With a smaller t, a false vault could test more than one
-// password at a time.
+// n and t may come from a record that is not trusted, because Recover refuses a t that is no majority of n. Two
+// majorities share a node, and the envelope commits to all shares. So even a false record tests only one password.
 func Recover(header, epoch, envelope []byte, n, t int, answers []Answer) (key [32]byte, err error) {
 	if t < 1 || 2*t <= n || n > MaxNodes {
 		return key, fmt.Errorf("ppss: recovering with %d of %d nodes", t, n)

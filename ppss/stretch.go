@@ -36,8 +36,8 @@ func (a Argon) Check() error {
 }
 
 // Stretch returns pwh, the Argon2id hash of the password after [Normalize]. salt has 16 to 64 random
-// bytes, new for each epoch of an account. The error is [ErrPassword], or says which parameter is out
-// of range.
+// bytes, new for each password that the owner sets. A renewal of the record keeps the salt. The error is [ErrPassword],
+// or says which parameter is out of range.
 func Stretch(password string, salt, vault, account []byte, a Argon) (pwh [32]byte, err error) {
 	if err := a.Check(); err != nil {
 		return pwh, err

@@ -97,7 +97,7 @@ func (p *Endpoint) readForm(rq *request) (*form, error) {
 
 		name := strings.ToLower(part.FormName())
 		if name == "file" {
-			// The policy limits the size of the file, so the limit for fields ends here.
+			// The limit for fields does not apply to the file.
 			f.file = part
 			f.body.left = math.MaxInt64
 			return f, nil

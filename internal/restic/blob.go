@@ -151,7 +151,7 @@ const (
 )
 
 // read returns the encrypted bytes of a blob in the pack with this name. If no cached range contains the blob, read
-// fetches at least aheadBytes from its start, and drops the range that was unused for the longest time.
+// asks for at least aheadBytes from its start. A full cache drops the range that was unused for the longest time.
 func (c *cache) read(ctx context.Context, r *Repo, name string, p blobLocation) ([]byte, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -62,7 +62,7 @@ func (l *smallTLSListener) Accept() (net.Conn, error) {
 	c := &smallConn{conn: accepted.(*conn), left: smallHandshakeBytes}
 	c.turn = l.turns[maphash.Comparable(l.seed, c.from)%uint64(len(l.turns))]
 
-	// crypto/tls calls VerifyConnection after the costly part of the handshake. So the limits of this connection end
+	// crypto/tls calls VerifyConnection after the costly part of the handshake. So the turn and the limit of bytes end
 	// there.
 	config := l.config.Clone()
 	config.VerifyConnection = func(state tls.ConnectionState) error {

@@ -10,7 +10,7 @@
 // # Words
 //
 //   - A key is the name of an object in a bucket, as in S3. A key has one or more versions.
-//   - The null version is the version without an id. It is written while the bucket keeps no versions, and each such
+//   - The null version is the version without an id. It is written while versioning is off or suspended, and each such
 //     write replaces it. A delete marker is a version that says that the key is deleted.
 //   - A location is one version of one key, or the settings of a bucket.
 //   - A generation is a number that grows with each write. It orders the versions of a key.

@@ -174,7 +174,6 @@ type source struct {
 	rewind func() error // nil if the body can be read only once
 }
 
-// newSource returns body as a source of size bytes.
 func newSource(body io.Reader, size int64) (*source, error) {
 	// The library does not read an empty body, so it would not notice one that is longer.
 	if size == 0 {

@@ -1,5 +1,5 @@
 // Package ledger decides which guesses a server answers. It counts guesses in an append-only file. No other package
-// uses the server's keys. Read judge.go first: it contains all rules.
+// uses the server's keys. Read judge.go first: it decides whether a guess counts, and which keys stay.
 package ledger
 
 import (
