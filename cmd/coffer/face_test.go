@@ -20,6 +20,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/ppss"
+	"coffer/test/need"
 	"coffer/vault/client"
 )
 
@@ -334,13 +335,18 @@ type trial struct {
 func everyWay(t *testing.T, begin func(t *testing.T) trial) (straight *flowRun) {
 	t.Helper()
 	var want, from, to string
+	var first *testing.T
 	ok := t.Run("straight", func(t *testing.T) {
+		first = t
 		tr := begin(t)
 		straight = tr.person.flow(tr.script, tr.args...)
 		want = tr.describe(straight)
 		from = tr.from
 		to = tr.to
 	})
+	if first != nil && first.Skipped() {
+		need.Skipped(t, []byte("the subtest says what is missing"))
+	}
 	if !ok || straight == nil {
 		t.FailNow()
 	}

@@ -67,7 +67,6 @@ func (p *person) printsSheets(number *string) script {
 }
 
 func TestHeirsFlow(t *testing.T) {
-	need.Mounts(t)
 	f := newPortable(t)
 	t.Run("make", func(t *testing.T) {
 		everyWay(t, func(t *testing.T) trial {

@@ -66,7 +66,6 @@ func backsUpTo(t *testing.T, place string) *person {
 
 // A beginner has her disk and her sheet, and meets no technical word and no command.
 func TestRecoveryOfBeginner(t *testing.T) {
-	need.Mounts(t)
 	key := backsUpTo(t, testuser.PlugIn(t, "Backup").Path).ring().Own[0]
 	straight := everyWay(t, func(t *testing.T) trial {
 		p := newPerson(t).withSystemd("")
@@ -190,7 +189,6 @@ func TestClosedDiskWithoutBackups(t *testing.T) {
 
 // The backups are in a folder, and two computers have used it.
 func TestRecoveryOfFamily(t *testing.T) {
-	need.Mounts(t)
 	old := ready(t)
 	old.saves("dear")
 	key := old.ring().Own[0]
@@ -267,7 +265,6 @@ func (w passwordWorld) withCard(password reacts) script {
 
 // The owner mistypes her password once. No interruption costs a further try, or makes her try look like a thief's.
 func TestRecoveryWithCard(t *testing.T) {
-	need.Mounts(t)
 	var codes []string
 	straight := everyWay(t, func(t *testing.T) trial {
 		w := newPasswordWorld(t, emptyFolder(t, "usb"))
@@ -326,7 +323,6 @@ func storedDaysAgo(t *testing.T, folder string) {
 
 // After a theft, each way ends with the owner's letter, and with a new key that is on her paper.
 func TestRecoveryAfterTheft(t *testing.T) {
-	need.Mounts(t)
 	old := ready(t)
 	old.saves("dear")
 	storedDaysAgo(t, old.path("target"))

@@ -131,7 +131,6 @@ func setupAt(folder string, pad *notepad) script {
 
 // A beginner chooses her disk, and meets no password, no card, no technical word and no command.
 func TestSetupOfBeginner(t *testing.T) {
-	need.Mounts(t)
 	disk := testuser.PlugIn(t, "Backup")
 	straight := everyWay(t, func(t *testing.T) trial {
 		testfiles.Must(t, os.RemoveAll(filepath.Join(disk.Path, "coffer")))
@@ -186,7 +185,6 @@ func TestSetupWarnsPlainly(t *testing.T) {
 }
 
 func TestSetupOfSomeFolders(t *testing.T) {
-	need.Mounts(t)
 	everyWay(t, func(t *testing.T) trial {
 		p := newPerson(t).withSystemd("")
 		p.write("Recipes/Cakes/cake.md", "butter")
@@ -377,7 +375,6 @@ func cardAgain(p *person, args ...string) func() []string {
 }
 
 func TestSetupWithInvitation(t *testing.T) {
-	need.Mounts(t)
 	straight := everyWay(t, func(t *testing.T) trial {
 		p := newPerson(t).withSystemd("")
 		sc := invitedBy(testvault.New(t, 1).Invite(), newNotepad(t))

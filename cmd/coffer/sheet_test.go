@@ -14,7 +14,6 @@ import (
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine/sheet"
-	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
@@ -124,7 +123,6 @@ func (p *person) losesRecord() {
 
 // A setup needs one screen with one line of the key, and its number. The printed key opens the backups.
 func TestSetupWithPrinter(t *testing.T) {
-	need.Mounts(t)
 	straight := everyWay(t, func(t *testing.T) trial {
 		p := newPerson(t).withSystemd("")
 		var paper printer

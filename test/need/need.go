@@ -166,7 +166,7 @@ func FUSE(t testing.TB) {
 	}
 }
 
-// Skipped skips a test whose second process has skipped. output is the output of that process.
+// Skipped skips a test whose second process or first subtest has skipped. output says why.
 func Skipped(t testing.TB, output []byte) {
 	t.Helper()
 	t.Skipf("%s", output)
