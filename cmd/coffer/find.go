@@ -137,8 +137,8 @@ func (a *app) findPath(ctx context.Context, h *history.History, path string, unt
 	return errors.Join(a.answer(answer), t.Flush(), unreadErr)
 }
 
-// findWord lists the files whose name matches word, in the backups up to until. It returns an error if there are none,
-// and [errIncomplete] if a listed file was never saved.
+// findWord lists the files whose name matches word, in the backups up to until. An empty list is an error, except with
+// --json. It returns [errIncomplete] if a listed file was never saved.
 func (a *app) findWord(ctx context.Context, h *history.History, word string, until time.Time) error {
 	all, err := h.Search(ctx, word, until)
 	if err != nil && len(all) == 0 {

@@ -194,8 +194,8 @@ func (a *app) joinFlow(ctx context.Context) error {
 }
 
 // join uses a line: an invitation from a friend, or the pairing code of the user's own server. If the vault has no
-// password of this user yet, it sets one. Then it shows the vault's state, and offers the pages of the recovery sheet
-// that have become stale.
+// password of this user yet, it sets one, provided that it can ask or has a password file. Then it shows the vault's
+// state. Without a password file, it also offers the pages of the recovery sheet that have become stale.
 func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (err error) {
 	v := m.VaultClient()
 	staleBefore := sheet.Check(m)

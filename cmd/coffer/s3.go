@@ -348,7 +348,8 @@ func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlag
 // errObjectsLost has the exit status of errDamaged.
 var errObjectsLost = errhint.Reword(errDamaged, "objects of the S3 endpoint are lost or damaged")
 
-// s3Off turns the endpoint off, and deletes all access keys with their secrets. Without yes, it asks first.
+// s3Off turns the endpoint off, and removes its access keys and buckets from the settings. It deletes the secret files
+// that coffer has created. If there are access keys, it asks first, unless yes is set.
 func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
 	s3 := &m.Settings.S3
 	if !yes && len(s3.Keys) > 0 {
@@ -504,7 +505,6 @@ func secretFileOf(accessKey string) string {
 // saveAccessKey adds an access key to the settings, and returns it. A key without a name gets a random one.
 func (a *app) saveAccessKey(m *machine.Machine, k config.S3Key, secret string) (config.S3Key, error) {
 	if k.AccessKey == "" {
-		// The name has 20 characters, like an access key of Amazon.
 		k.AccessKey = "COFFER" + rand.Text()[:14]
 	}
 	k.SecretFile = secretFileOf(k.AccessKey)

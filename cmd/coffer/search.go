@@ -267,7 +267,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 
 	d := &getkey.Dialog{Typed: onDisk.typed}
 
-	// placeFirst means that the target is clear. Otherwise, the dialog gets the cards and kits of all disks.
+	// placeFirst means that the target is clear. Otherwise, the dialog gets the result of lookAtAll.
 	onlyDisk := len(targets) == 1 && f.password.card == "" && !onDisk.elsewhere
 	placeFirst := f.target != "" || named != nil || onlyDisk
 	var first config.Target
@@ -298,7 +298,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 		_, err = a.lookAtNamed(ctx, first, found.keys...)
 	}
 
-	// A password has cost a try. So if its key does not open the first target, look at the others, and do not fail.
+	// If a key from the vault does not open the first target, look at the others, unless --target names that one.
 	mayTryOthers := d.Got != nil && f.target == "" && f.asks
 	if !placeFirst || (err != nil && mayTryOthers) {
 		first, _, err = a.chooseBackups(ctx, f, targets, found.keys...)
