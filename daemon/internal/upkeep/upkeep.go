@@ -163,8 +163,8 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 	return fmt.Sprintf("%s forgotten, %s freed", human.Count(forgotten, "old backup"), human.Size(r.RemovedBytes)), nil
 }
 
-// reportDamage logs the first problems that a check found, and returns them as a [Damage]. It returns nil if the
-// backups are sound.
+// reportDamage logs the first problems that a check found. It returns a [Damage] if there are problems, or if earlier
+// backups have disappeared.
 func (k keeper) reportDamage(r maintenance.CheckReport) error {
 	for i, p := range r.Problems {
 		if i == 100 {
