@@ -341,7 +341,7 @@ func (w *Web) file(r *http.Request) (page, error) {
 	b.Times = human.Moments(times, time.Now())
 
 	// The versions are sorted with the newest first. Choose the newest version that is not after the requested time. If
-	// there is no such version, choose the newest of all.
+	// there is no such version, choose the newest of all. Without a time, skip the newest if this machine has it.
 	until, err := time.Parse(time.RFC3339Nano, r.FormValue("version"))
 	if err != nil {
 		until = p.At

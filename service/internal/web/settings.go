@@ -70,7 +70,7 @@ func (w *Web) settings(*http.Request) (page, error) {
 		rules = append([]config.KeepRule{{Keep: u.Keep}}, rules...) // the user wrote this rule into the file
 	}
 
-	// Split the description of the rules into its periods. The summary shows only the last one, which is the longest.
+	// Split the description of the rules into its periods. The summary shows only the last one.
 	keep := strings.Split(strings.Replace(u.Keep.String(), " then ", " ", 1), ", ")
 	return page{Name: "settings", Title: "Settings", Body: map[string]any{
 		"File":     config.FolderName(m.File),
