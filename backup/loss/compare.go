@@ -321,7 +321,7 @@ func (c *comparison) same(old, fresh *tree.Entry) bool {
 func Older(a, b tree.Time) bool { return a.Sec < b.Sec-2 }
 
 // kindOf says how the entry old has gone. fresh is the entry that has its name now, or nil. absent means that the user
-// cannot have removed old. Then a missing or older file makes old absent, but a newer file is an ordinary edit.
+// cannot have removed old. Then a missing or older file makes old absent, unless that file repairs noise.
 func kindOf(old, fresh *tree.Entry, absent bool) Kind {
 	// After ransomware, the sound version of a file is the older one.
 	repaired := hasNoise(old) && hasContent(fresh) && !hasNoise(fresh)

@@ -455,8 +455,8 @@ func (f *finder) missed(file *File) bool {
 	return !byRansomware && !leftOut
 }
 
-// withoutMoved returns files without those that have only moved. A file has moved if its content has arrived at a path
-// in the present backup, or if it was deleted and another source has its content.
+// withoutMoved returns files without the counted files that have only moved. A file has moved if its content has
+// arrived at a path in the present backup, or if it was deleted and another source has its content.
 //
 // copies tells which deleted files have their content anywhere in the present backup. For a file that has not moved,
 // this is a second copy that was there before. After an error, both results are usable, but may miss moves and copies.
@@ -467,7 +467,6 @@ func (f *finder) withoutMoved(ctx context.Context, files []File) (_ []File, copi
 		return nil, copies, nil
 	}
 
-	// Say which contents to look for.
 	var deleted []*Gone
 	for i := range files {
 		arrived.want(files[i].content)

@@ -110,7 +110,7 @@ func (m *Maintainer) runPasses(ctx context.Context, now bool, result *PruneRepor
 // pruner is one pass of a prune. Data is safe only if the steps keep their order; see FORMAT.md.
 //
 // A pack or snapshot is "removed" if a tombstone names it, and "deleted" if the backend no longer has it. A pass is
-// "stuck" if a needed chunk is in no valid pack. Then it deletes nothing that may contain this chunk.
+// "stuck" if a needed chunk is lost, or could not be copied. Then it deletes nothing that may contain this chunk.
 type pruner struct {
 	*survey
 	wait   time.Duration
@@ -447,7 +447,7 @@ func (p *pruner) replacedCheckpoints() (names []pack.Name) {
 }
 
 // choose returns the packs of which too little is needed, and the small packs if there are many. It skips packs that
-// are younger than the waiting period, because a running backup may need them although no snapshot does yet.
+// are younger than the waiting period, so that a running backup rarely has to store data twice.
 func (p *pruner) choose() map[pack.Name]bool {
 	chosen := make(map[pack.Name]bool)
 	small := make(map[pack.Name]bool)

@@ -68,8 +68,8 @@ func (d *Dir) Dir(name string) (*Dir, error) {
 	return sub, nil
 }
 
-// Close closes the directory. After the top is closed, directories below it cannot be used. A directory below the top
-// stays open while a call uses it.
+// Close closes the directory. After the top is closed, directories below it cannot be used. For a directory below
+// the top, Close does nothing while a call uses it.
 func (d *Dir) Close() error {
 	d.pool.mu.Lock()
 	defer d.pool.mu.Unlock()

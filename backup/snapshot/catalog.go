@@ -93,8 +93,7 @@ func (c *Catalog) Remembered(ctx context.Context) []*Snapshot {
 	return newestVersions(all)
 }
 
-// Listing contains the snapshots of a target, by their state. A snapshot "counts" if no tombstone names it, that is, if
-// it was not forgotten.
+// Listing contains the snapshots of a target, by their state. A snapshot "counts" if no tombstone names it.
 type Listing struct {
 	Counted []*Snapshot  // no tombstone names them
 	Removed []pack.Name  // still there, but a tombstone names them

@@ -72,7 +72,8 @@ func MayHide(err error, s *Snapshot) bool {
 	return true
 }
 
-// SawAny reports whether this machine has ever found a snapshot in the repository.
+// SawAny reports whether this machine remembers any snapshot that it has found in the repository. After
+// [Memory.Accept], it is false until a listing finds a snapshot again.
 func (x *Memory) SawAny() (saw bool) {
 	x.view(func(m *machineState) { saw = len(m.Seen) > 0 })
 	return saw

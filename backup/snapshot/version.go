@@ -18,7 +18,7 @@ import (
 type version [16]byte
 
 func (s *Snapshot) version() version {
-	// Reset the fields in which versions may differ. Generation is 1, because encode leaves out First if it is 0.
+	// Reset the fields in which versions may differ. Generation must not be 0, or encode would leave out First.
 	shared := *s
 	shared.Generation = 1
 	shared.Tags = nil

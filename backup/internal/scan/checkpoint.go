@@ -125,7 +125,8 @@ func (r *run) noteChanges() {
 	}
 }
 
-// checkpoint publishes what the run has stored so far, with the current state of all paths that changed since it began.
+// checkpoint publishes what the run has stored so far, with the current state of the paths that changed since the run
+// began. It knows at most maxChanged of them.
 func (r *run) checkpoint() error {
 	changes := &r.changes
 	changes.Lock()

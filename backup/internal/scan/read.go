@@ -77,7 +77,7 @@ func (r *reader) file(t task) error {
 		return r.database(t)
 	}
 
-	// A file with several names is read only under its first name; see link.go.
+	// A file with several names is usually read only under its first name; see link.go.
 	link, first := r.links.join(t.entry())
 	if first {
 		defer close(link.read)

@@ -164,7 +164,7 @@ func (n *dirNode) countsAsDatabase(name string, lostLog bool) bool {
 }
 
 // mayBeDatabase reports whether a saved entry may be a database. If it is untouched, it must keep its saved logs, even
-// if they are gone from the disk. A snapshot never has the X-shm of a database, so a saved X-shm shows that X is an
+// if they are gone from the disk. A scan never saves the X-shm of a database, so a saved X-shm shows that X is an
 // ordinary file.
 func mayBeDatabase(saved []tree.Entry, name string) bool {
 	e := find(saved, name)

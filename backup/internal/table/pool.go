@@ -124,7 +124,7 @@ func (p *pool) add(r *pack.Manifest) *entry {
 	}
 	p.bytes += int64(headerSize + len(block))
 
-	// Only the blocks of the first conf.Spill chunks stay in memory.
+	// Beyond conf.Spill chunks, new blocks go to the file, if there is one.
 	if p.chunks+r.Len() > p.conf.Spill && p.conf.File != "" {
 		p.spill(e)
 	}
