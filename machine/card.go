@@ -38,7 +38,7 @@ func (m *Machine) RefreshCard(ctx context.Context, card client.Card, trust time.
 // cardSum returns the checksum by which [State.Card] identifies a card.
 func cardSum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }
 
-// saveCard stores the card at t, unless t is online or the settings forbid it. It does not access a disk that had this
+// saveCard stores the card at t, unless t has a URL or the settings forbid it. It does not access a disk that had this
 // card less than trust ago.
 func saveCard(ctx context.Context, t *Target, card client.Card, trust time.Duration) error {
 	state := t.State()

@@ -121,7 +121,7 @@ func (m *Machine) apart(c *config.Target) error {
 	return nil
 }
 
-// Off removes the key, the state of the targets, the ID of the history and the secrets of the S3 endpoint from this
+// Off removes the key, the state of the targets, the history file and the secrets of the S3 endpoint from this
 // machine. It adds ".off" to the name of the settings file, and a number if that name is taken. The backups stay.
 func (m *Machine) Off() error {
 	if err := m.Ring.Forget(); err != nil {

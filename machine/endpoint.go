@@ -142,7 +142,7 @@ func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) 
 				}
 			}
 
-			// No earlier process can still write, so there is no need for the pause below.
+			// If there was no earlier process, or if it has stopped, there is no need for the pause below.
 			if k.Number == 0 || k.Ended {
 				k.LockScope = e.lockScope
 			}

@@ -221,7 +221,7 @@ func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*
 		return nil, c.other()
 	}
 
-	// No earlier process can still write there, so the new endpoint need not wait. See [Endpoint.Epoch].
+	// If no earlier process can still write there, the new endpoint need not wait. See [Endpoint.Epoch].
 	if known.Number == 0 || known.Ended || known.moved() {
 		known.LockScope = next.lockScope
 	}

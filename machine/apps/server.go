@@ -38,7 +38,7 @@ const withoutGTIDs = " --loose-set-gtid-purged=OFF"
 // whereMariaDB prints nothing for a MySQL server, which answers MariaDB's client, too.
 const whereMariaDB = "select @@datadir from dual where version() like '%MariaDB%';"
 
-// kinds lists the servers that coffer can dump. The values are in the order of the fields of [Kind].
+// kinds lists the servers that coffer can dump.
 var kinds = []*Kind{
 	{"PostgreSQL", "PG_VERSION", `PGUSER="${POSTGRES_USER:-postgres}" `,
 		"pg_dumpall --clean --if-exists", "psql -d postgres", " -wXAt", "show data_directory;", "postgres",
