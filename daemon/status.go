@@ -148,8 +148,10 @@ func (d *Daemon) Status() Status {
 
 	parts := d.current.Load()
 	for _, t := range parts.targets {
+		// A folder or a backup may have disappeared without an event.
 		t.look()
 		t.verify()
+
 		s := t.status()
 		for _, j := range t.jobs() {
 			s.Backups = append(s.Backups, j.status(now))

@@ -77,7 +77,8 @@ func (m *Machine) ClaimMetadata(targets []config.Target) error {
 	return err
 }
 
-// claimMetadata is like [Machine.ClaimMetadata], and returns all addresses that belong to m.
+// claimMetadata adds the addresses of targets to ownTargetsFile, and returns all addresses in it. Several machines may
+// share the metadata, and this list says which of its addresses m may remove.
 func (m *Machine) claimMetadata(targets []config.Target) ([]keyring.MetadataTarget, error) {
 	file := filepath.Join(m.Settings.StateDir, ownTargetsFile)
 	var own []keyring.MetadataTarget

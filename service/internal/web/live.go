@@ -18,6 +18,7 @@ func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 	events := w.config.Service.Subscribe(r.Context())
 	w.stream(rw, r, w.config.Stop, liveEvery, liveRefresh, func() (changed bool) {
 		for range len(events) {
+			// The kind Changed only says that a file waits for its backup. The next event or liveRefresh shows that.
 			e := <-events
 			changed = changed || e.Kind != daemon.Changed
 		}
