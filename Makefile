@@ -19,7 +19,8 @@ HEAVY_PACKAGES := awscli chromium crun desktop-file-utils docker.io firefox-esr 
   systemd udisks2 wine wine64 zsh
 
 # Tests that need HEAVY_PACKAGES. "make test" runs all other tests, and "make test-heavy" runs these.
-HEAVY := TestAWSCopy TestBoto3 TestEndpointFollowsSettings TestEndpointOverTLS TestMonitoring TestDatabaseServers \
+HEAVY := TestAWSCopy TestBoto3 TestEndpointFollowsSettings TestEndpointOverTLS TestQuickStart \
+  TestMonitoring TestDatabaseServers \
   TestAttacksInChromium TestBrowser TestBrowserFocus TestBrowserPhotos TestBrowserUploads TestBrowserWork \
   TestPhotosInChromium TestRecoverPage TestSetupAndRecoveryInChromium TestWizardInChromium \
   TestFirstMinutes TestImage TestOnlyAMouse TestPackages TestSystemdTPM TestSystemdVault TestUnitScores \

@@ -6,11 +6,13 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/test/need"
 	"coffer/test/testuser"
 )
 
 // All commands in the quick start work, in their order.
 func TestQuickStart(t *testing.T) {
+	need.Programs(t, "aws")
 	t.Parallel()
 	text, err := os.ReadFile("../../docs/QUICKSTART.md")
 	must(t, err)
