@@ -12,7 +12,7 @@ import (
 // changes in one place.
 func TestOnlyHome(t *testing.T) {
 	seen := 0
-	for _, pkg := range []string{"../scan", "../restore"} {
+	for _, pkg := range []string{"../internal/scan", "../restore"} {
 		files, err := filepath.Glob(pkg + "/*.go")
 		if err != nil {
 			t.Fatal(err)
