@@ -1,7 +1,7 @@
 // This script uses the program of recover.html as the page does. It opens a target, lists some folders of the backup
 // "photos", and reads the file "letter". It prints the bytes of the program's memory, and the seconds of the processor.
 const assert = require("assert"), fs = require("fs"), path = require("path");
-const [built, target, keyFile, backuptest.Letter] = process.argv.slice(2);
+const [built, target, keyFile, letter] = process.argv.slice(2);
 require(path.join(built, "wasm_exec.js"));
 
 // file returns the parts of a File that the program uses.
@@ -40,7 +40,7 @@ async function main() {
 	}
 	const wanted = entries.find(entry => entry.name === "letter");
 	const blob = await program.read(wanted.id, 0, wanted.size, () => {});
-	assert.equal(await blob.text(), backuptest.Letter);
+	assert.equal(await blob.text(), letter);
 
 	console.log(instance.exports.mem.buffer.byteLength, (process.cpuUsage().user / 1e6).toFixed(1));
 	process.exit(0);
