@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"coffer/backup"
 	"coffer/backup/report"
@@ -42,5 +43,34 @@ func TestSummaryOfDamaged(t *testing.T) {
 	all, err := h.Summary(t.Context())
 	if err != nil || len(all) != 2 || all[0].ID == "" || all[1].ID == "" || !errors.Is(h.Problem, report.ErrNotExist) {
 		t.Errorf("%+v, %v, %v", all, h.Problem, err)
+	}
+}
+
+// "target add" may copy a backup to a disk that still has the old key. The copy gets a random ID.
+func TestCopyWithOlderKeyIsNotDoubtful(t *testing.T) {
+	noon := time.Date(2040, 3, 5, 12, 0, 0, 0, time.UTC)
+	original := &snapshot.Snapshot{ID: "b", Source: "/docs", Path: "/docs", Time: noon}
+	for _, tt := range []struct {
+		id       string
+		time     time.Time
+		doubtful bool
+	}{
+		{"a", noon, false},
+		{"c", noon, false},
+		{"a", noon.Add(time.Nanosecond), true},
+	} {
+		other := &snapshot.Snapshot{ID: tt.id, Source: "/docs", Path: "/docs", Time: tt.time}
+		h := &History{
+			Backups: []*snapshot.Snapshot{original, other},
+			repoOf: map[*snapshot.Snapshot]*machine.Repository{
+				original: {ID: seal.ID{1}},
+				other:    {ID: seal.ID{2}, Age: 1},
+			},
+		}
+
+		last, doubtful := Last([]*History{h})
+		if last != original || (doubtful != nil) != tt.doubtful {
+			t.Errorf("%s at %s: the last backup is %s, and the doubtful one is %v", tt.id, tt.time, last.ID, doubtful)
+		}
 	}
 }
