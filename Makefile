@@ -96,11 +96,17 @@ SLOW := TestPhotosInFirefox|TestRecording|TestSQLite|TestDockerProject|TestConta
 test-all: need-heavy check-fast test test-heavy test-race test-programs test-bindings test-kernel ## test, and also linters, browsers, Wine, Docker, databases, the race detector and a real kernel; needs root
 
 .PHONY: test-release
-test-release: test-all test-mysql cross test-packages test-searches test-phones ## everything: test-all, test-mysql, cross, test-packages, test-searches and test-phones
+test-release: test-all test-race-heavy test-mysql cross test-packages test-searches test-phones ## everything: test-all, test-race-heavy, test-mysql, cross, test-packages, test-searches and test-phones
+
+RACE_TEST := GORACE=atexit_sleep_ms=10 go test -race -timeout 40m -p 3
 
 .PHONY: test-race
-test-race: need-heavy tools ## the tests of the packages with the race detector
-	GORACE=atexit_sleep_ms=10 go test -race -timeout 40m -p 3 ./cmd/coffer $$(go list ./... | grep -v -e /bench -e /test/e2e -e /test/chaos)
+test-race: need-test test-tools ## the light tests of the packages with the race detector
+	$(RACE_TEST) -skip '^$(HEAVY_PATTERN)$$' ./cmd/coffer $$(go list ./... | grep -v -e /bench -e /test/e2e -e /test/chaos)
+
+.PHONY: test-race-heavy
+test-race-heavy: need-heavy tools ## the heavy tests of the packages with the race detector
+	$(RACE_TEST) -run '^$(HEAVY_PATTERN)$$' $(filter-out ./test/e2e/,$(HEAVY_FOLDERS))
 
 .PHONY: test-programs
 test-programs: need-heavy tools sdks ## all client programs of the S3 endpoint, containers, and other slow tests of whole programs
