@@ -14,8 +14,8 @@ func TestOnlyHome(t *testing.T) {
 	seen := 0
 	for _, pkg := range []string{"../internal/scan", "../restore"} {
 		files, err := filepath.Glob(pkg + "/*.go")
-		if err != nil {
-			t.Fatal(err)
+		if err != nil || len(files) == 0 {
+			t.Fatalf("no files in %s: %v", pkg, err)
 		}
 		for _, file := range files {
 			if strings.HasSuffix(file, "_test.go") {

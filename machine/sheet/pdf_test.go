@@ -73,7 +73,7 @@ func TestSheet(t *testing.T) {
 	}
 
 	output(t, "pdftoppm", "-r", "150", "-png", "-singlefile", file, file)
-	code := output(t, "zbarimg", "-q", "--raw", file+".png")
+	code := output(t, "zbarimg", "-q", "--raw", "-Sdisable", "-Sqrcode.enable", file+".png")
 	if got, err := keyring.ParsePaper(code); err != nil || !got.Equal(key) {
 		t.Errorf("the QR code contains another key: %v", err)
 	}
