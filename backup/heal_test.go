@@ -225,14 +225,14 @@ func TestCopyIntoAfterTheft(t *testing.T) {
 	to := f.second(seal.NewKey())
 	to.conf.StateDir = f.conf.StateDir
 	to.reopen()
-	if rep, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, false, nil); err != nil || len(rep.Snapshots) != 0 {
+	if rep, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, ImportOptions{}); err != nil || len(rep.Snapshots) != 0 {
 		t.Errorf("%+v, %v", rep, err)
 	}
-	rep, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, true, nil)
+	rep, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, ImportOptions{Forgotten: true})
 	if err != nil || len(rep.Snapshots) != 1 || rep.Files != 63 {
 		t.Fatalf("%+v, %v", rep, err)
 	}
-	if again, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, true, nil); err != nil || again.Present != 1 || again.Uploaded != 0 {
+	if again, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, ImportOptions{Forgotten: true}); err != nil || again.Present != 1 || again.Uploaded != 0 {
 		t.Errorf("a second copy did not find everything present: %+v, %v", again, err)
 	}
 	to.sound(f.src)

@@ -16,13 +16,17 @@ import (
 	"coffer/backup/tree"
 )
 
-// Import copies the snapshots of a repository, except those that were copied before. With forgotten, it also copies
-// forgotten snapshots whose data is still there, for example after a theft. progress may be nil.
-func Import(
-	ctx context.Context, from, to *snapshot.Catalog, forgotten bool, progress func(report.Progress),
-) (ImportReport, error) {
+// ImportOptions are the options of [Import]. The zero value copies all complete snapshots.
+type ImportOptions struct {
+	Forgotten bool                          // also copy forgotten snapshots whose data is still there
+	Wanted    func(*snapshot.Snapshot) bool // copy only these snapshots; nil: all
+	Progress  func(report.Progress)         // may be nil
+}
+
+// Import copies the snapshots of a repository, except those that were copied before.
+func Import(ctx context.Context, from, to *snapshot.Catalog, o ImportOptions) (ImportReport, error) {
 	// After an error in the listing, the readable snapshots are still copied.
-	copies, listErr := from.Copies(ctx, forgotten)
+	copies, listErr := from.Copies(ctx, o.Forgotten, o.Wanted)
 	if err := from.Store.Refresh(ctx); err != nil {
 		return ImportReport{}, fmt.Errorf("copying: %w", err)
 	}
@@ -33,7 +37,7 @@ func Import(
 		all = append(all, &foreignSnapshot{Snapshot: s, top: source.entry(&s.Root)})
 	}
 
-	rep, importErr := importSnapshots(ctx, source, all, to, progress)
+	rep, importErr := importSnapshots(ctx, source, all, to, o.Progress)
 	if err := cmp.Or(importErr, listErr); err != nil {
 		return rep, fmt.Errorf("copying: %w", err)
 	}

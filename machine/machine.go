@@ -19,7 +19,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"coffer/backup"
 	"coffer/backup/loss"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
@@ -27,7 +26,6 @@ import (
 	"coffer/internal/durable"
 	"coffer/internal/limit"
 	"coffer/keyring"
-	"coffer/upstream"
 	"coffer/upstream/open"
 )
 
@@ -151,20 +149,4 @@ func (m *Machine) Others(ctx context.Context, t *Target) (all []*snapshot.Catalo
 		}
 	}
 	return all
-}
-
-// CopyHistory copies all backups to t. It reads them from the first other target that answers.
-func (m *Machine) CopyHistory(
-	ctx context.Context, t *Target, progress func(report.Progress),
-) (all backup.ImportReport, err error) {
-	to, err := t.Open(ctx)
-	if err != nil {
-		return all, err
-	}
-	for _, other := range m.targets {
-		if repos, openErr := other.Writable(ctx); other != t && openErr == nil {
-			return Copy(ctx, repos, to, false, progress)
-		}
-	}
-	return all, fmt.Errorf("no other target answers: %w", upstream.ErrUnavailable)
 }

@@ -134,24 +134,6 @@ func (r *Repository) Delete(
 	return err
 }
 
-// Copy copies the backups in several repositories to another one, those with the oldest key first. forgotten is passed
-// to [backup.Import]. An error does not stop the other repositories, and the report sums up all of them.
-func Copy(
-	ctx context.Context, from []*Repository, to *backup.Repo, forgotten bool, progress func(report.Progress),
-) (all backup.ImportReport, err error) {
-	for _, repo := range slices.Backward(from) {
-		r, e := backup.Import(ctx, repo.Catalog, to.Catalog, forgotten, progress)
-		r.Snapshots = append(all.Snapshots, r.Snapshots...)
-		r.Failed = append(all.Failed, r.Failed...)
-		r.Partial = append(all.Partial, r.Partial...)
-		r.Present += all.Present
-		r.Uploaded += all.Uploaded
-		all = r
-		err = errors.Join(err, e)
-	}
-	return all, err
-}
-
 // Cached is like [Target.Repositories], but the repositories read only from the cache of this machine.
 func (t *Target) Cached() ([]*Repository, error) {
 	return t.repositories(func(keys *seal.Keys) (*backup.Repo, error) {

@@ -308,8 +308,11 @@ func (c *Catalog) snapshot(ctx context.Context, n pack.Name) (*Snapshot, error) 
 const CofferOrigin = "coffer:"
 
 // Copies returns the complete snapshots, prepared for another repository. With forgotten, it includes forgotten ones
-// that still exist. If some snapshots are missing or damaged, it returns the others and an error.
-func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot, err error) {
+// that still exist. If wanted is not nil, it must accept the original, too. If some snapshots are missing or damaged,
+// Copies returns the others and an error.
+func (c *Catalog) Copies(
+	ctx context.Context, forgotten bool, wanted func(*Snapshot) bool,
+) (copies []Snapshot, err error) {
 	l, removed, err := c.listAll(ctx)
 	if err != nil {
 		return nil, err
@@ -323,7 +326,7 @@ func (c *Catalog) Copies(ctx context.Context, forgotten bool) (copies []Snapshot
 			// A thief's snapshot is one that would belong to this machine, except that it arrived after the theft. Its
 			// copy would count as this machine's.
 			fromThief := !m.owns(s) && s.belongsTo(m.History, m.Earlier, true)
-			if !s.Incomplete && !fromThief {
+			if !s.Incomplete && !fromThief && (wanted == nil || wanted(s)) {
 				copies = append(copies, s.export())
 			}
 		}

@@ -18,6 +18,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/restic"
 	"coffer/machine"
+	"coffer/machine/history"
 	"coffer/machine/setup"
 )
 
@@ -67,8 +68,18 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, location, pa
 	}
 
 	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (backup.ImportReport, error) {
-		return machine.Copy(ctx, repos, to, forgotten, progress)
+		copied, err := history.Copy(ctx, repos, to, forgotten, progress)
+		a.noteDoubtful(copied)
+		return copied.ImportReport, err
 	})
+}
+
+// noteDoubtful says how many backups a copy has left out, because a thief may have made them.
+func (a *app) noteDoubtful(copied history.Copied) {
+	if copied.Doubtful > 0 {
+		a.note("! Not copied: %s with an older key, from after the key was replaced.",
+			human.Count(copied.Doubtful, "backup"))
+	}
 }
 
 // importTo runs an import for each target. A target that cannot be opened does not stop the others.

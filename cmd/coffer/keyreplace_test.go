@@ -173,6 +173,23 @@ func TestTwoNewestBackups(t *testing.T) {
 	p.recovers("forged", p.path("target"), next)
 }
 
+// A copy gets the newest key, so a restore would trust the copy of a thief's backup.
+func TestForgeryIsNotCopied(t *testing.T) {
+	p := ready(t)
+	p.saves("dear")
+	next := p.replacesKey()
+	p.saves("mine")
+	thief := p.recoversWith(exitIncomplete, "mine", p.path("target"), p.home+".key")
+	testuser.Shell(t, p.home, "cp .local/state/coffer/history "+thief.path(".local/state/coffer"))
+	thief.saves("forged")
+
+	p.says("Not copied: 1 backup", exitOK, "target", "add", t.TempDir(), "--history")
+	p.sees("mine", "restore", p.path("letter"), "--to", "-")
+
+	other := ready(t)
+	other.says("Not copied: 1 backup", exitOK, "import", p.path("target"), "--paper-key", next, "--forgotten")
+}
+
 // A thief with the old key deletes all backups with the new one. Then the recovery asks before it uses his settings.
 func TestOnlyOldKeyLeft(t *testing.T) {
 	p := ready(t)

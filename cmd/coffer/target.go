@@ -17,13 +17,14 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/checkup"
+	"coffer/machine/history"
 	"coffer/machine/sheet"
 	"coffer/seal"
 )
 
 func (a *app) targetCommand() *cobra.Command {
 	var name string
-	var history, programs bool
+	var withHistory, programs bool
 	add := &cobra.Command{
 		Use: "add [PLACE]", Short: "Back up to another disk, bucket or server",
 		Long: `Add creates complete backups at another PLACE: a folder, a disk,
@@ -32,11 +33,11 @@ A bucket's access key comes from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
 		Example: "  coffer target add /media/anna/Backup\n  coffer target add https://s3.example.org/anna-backups",
 		Args:    arguments(0, 1),
 		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {
-			return a.targetAdd(ctx, m, firstArg(args), name, history, programs)
+			return a.targetAdd(ctx, m, firstArg(args), name, withHistory, programs)
 		}),
 	}
 	add.Flags().StringVar(&name, "name", "", "call it `NAME`")
-	add.Flags().BoolVar(&history, "history", false, "also copy the backups that you have")
+	add.Flags().BoolVar(&withHistory, "history", false, "also copy the backups that you have")
 	addPrograms(add, &programs)
 
 	cmd := group("target", "Add, list, edit or remove disks, buckets and servers", add,
@@ -81,9 +82,11 @@ func (a *app) targetAddFlow(ctx context.Context) error {
 	return a.targetAdd(ctx, m, "", "", false, false)
 }
 
-// targetAdd adds the target at location, or asks for one. name may be empty. With history, it copies the existing
+// targetAdd adds the target at location, or asks for one. name may be empty. withHistory copies the existing
 // backups there, and with programs the restore programs. Then it offers a recovery sheet that names the new target.
-func (a *app) targetAdd(ctx context.Context, m *machine.Machine, location, name string, history, programs bool) error {
+func (a *app) targetAdd(
+	ctx context.Context, m *machine.Machine, location, name string, withHistory, programs bool,
+) error {
 	a.working("Measuring your files")
 	need := sizeOfFolders(ctx, m)
 	staleBefore := sheet.Check(m)
@@ -119,8 +122,8 @@ func (a *app) targetAdd(ctx context.Context, m *machine.Machine, location, name 
 	a.prepareNewTarget(ctx, added, need, programs)
 
 	var gaps []report.Gap
-	if history {
-		gaps = a.copyHistory(ctx, m, added)
+	if withHistory {
+		gaps = a.copyHistory(ctx, added)
 	}
 	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return err
@@ -152,12 +155,13 @@ func addPrograms(cmd *cobra.Command, yes *bool) {
 }
 
 // copyHistory copies the backups of another target to t, and returns what the copies lack.
-func (a *app) copyHistory(ctx context.Context, m *machine.Machine, t *machine.Target) []report.Gap {
+func (a *app) copyHistory(ctx context.Context, t *machine.Target) []report.Gap {
 	meter := a.meter(t.Name)
-	r, err := m.CopyHistory(ctx, t, meter.update)
+	r, err := history.CopyTo(ctx, t, meter.update)
 	meter.stop()
+	a.noteDoubtful(r)
 
-	gaps := copyGaps(r)
+	gaps := copyGaps(r.ImportReport)
 	if err != nil {
 		err = fmt.Errorf("not all earlier backups are copied: %w", err)
 		again := fmt.Sprintf("To go on: coffer target remove %s. Then add it again with --history.",

@@ -1,0 +1,99 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+	"coffer/machine"
+	"coffer/upstream"
+)
+
+// Copied is the result of [Copy].
+type Copied struct {
+	backup.ImportReport
+
+	// Doubtful is the number of later backups with an older key. They were not copied.
+	Doubtful int
+}
+
+// CopyTo copies the backups to t. It reads them from the first other target that answers.
+func CopyTo(ctx context.Context, t *machine.Target, progress func(report.Progress)) (Copied, error) {
+	to, err := t.Open(ctx)
+	if err != nil {
+		return Copied{}, err
+	}
+
+	for _, other := range t.Machine.Targets() {
+		if other == t {
+			continue
+		}
+		if repos, err := other.Writable(ctx); err == nil {
+			return Copy(ctx, repos, to, false, progress)
+		}
+	}
+	return Copied{}, fmt.Errorf("no other target answers: %w", upstream.ErrUnavailable)
+}
+
+// Copy copies the backups in the repositories of one target to another repository, those with the oldest key first.
+// With forgotten, it also copies forgotten backups whose data is still there. An error does not stop the other
+// repositories, and the result sums up all of them.
+//
+// It leaves out the backups that [setAside] doubts. Their copies would have a newer key, so a restore would trust them.
+func Copy(
+	ctx context.Context, from []*machine.Repository, to *backup.Repo, forgotten bool, progress func(report.Progress),
+) (all Copied, err error) {
+	h, err := Gather(nil, from, func(r *backup.Repo) ([]*snapshot.Snapshot, error) {
+		if forgotten {
+			return r.Rewind(ctx, endOfTime)
+		}
+		return r.Snapshots(ctx)
+	})
+	if err != nil {
+		return all, fmt.Errorf("copying: %w", err)
+	}
+
+	for _, repo := range from {
+		if repo.InUse {
+			h.using = repo.ID
+		}
+	}
+	all.Doubtful = len(setAside(overlap, h))
+
+	for _, repo := range slices.Backward(from) {
+		options := backup.ImportOptions{Forgotten: forgotten, Progress: progress}
+		if repo.Age > 0 {
+			options.Wanted = h.judgedIn(repo)
+		}
+
+		r, importErr := backup.Import(ctx, repo.Catalog, to.Catalog, options)
+		r.Snapshots = append(all.Snapshots, r.Snapshots...)
+		r.Failed = append(all.Failed, r.Failed...)
+		r.Partial = append(all.Partial, r.Partial...)
+		r.Present += all.Present
+		r.Uploaded += all.Uploaded
+		all.ImportReport = r
+		err = errors.Join(err, importErr)
+	}
+	return all, err
+}
+
+// endOfTime is later than the time at which any backend has received a backup.
+var endOfTime = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// judgedIn returns a function that accepts those backups of repo that h has. So it refuses a backup that a thief has
+// stored since h was listed.
+func (h *History) judgedIn(repo *machine.Repository) func(*snapshot.Snapshot) bool {
+	ids := make(map[string]bool)
+	for _, s := range h.Backups {
+		if h.repoOf[s] == repo {
+			ids[s.ID] = true
+		}
+	}
+	return func(s *snapshot.Snapshot) bool { return ids[s.ID] }
+}
