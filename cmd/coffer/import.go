@@ -67,24 +67,14 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, location, pa
 		return err
 	}
 
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (backup.ImportReport, error) {
-		copied, err := history.Copy(ctx, repos, to, forgotten, progress)
-		a.noteDoubtful(copied)
-		return copied.ImportReport, err
+	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (history.Copied, error) {
+		return history.Copy(ctx, repos, to, forgotten, progress)
 	})
-}
-
-// noteDoubtful says how many backups a copy has left out, because a thief may have made them.
-func (a *app) noteDoubtful(copied history.Copied) {
-	if copied.Doubtful > 0 {
-		a.note("! Not copied: %s with an older key, from after the key was replaced.",
-			human.Count(copied.Doubtful, "backup"))
-	}
 }
 
 // importTo runs an import for each target. A target that cannot be opened does not stop the others.
 func (a *app) importTo(
-	ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (backup.ImportReport, error),
+	ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (history.Copied, error),
 ) error {
 	var failed error
 	for _, t := range m.Targets() {
@@ -110,9 +100,17 @@ func (a *app) importTo(
 }
 
 // copyGaps returns what the copies of backups lack.
-func copyGaps(r backup.ImportReport) (gaps []report.Gap) {
+func copyGaps(r history.Copied) (gaps []report.Gap) {
 	for _, f := range r.Failed {
 		gaps = append(gaps, report.Gap{Kind: "not copied", Text: config.FolderName(f.Path) + ": " + f.Err})
+	}
+	if r.Doubtful > 0 {
+		gaps = append(gaps, report.Gap{
+			Kind: "not copied",
+			Text: fmt.Sprintf("Not copied: %s with an older key, from after the key was replaced.",
+				human.Count(r.Doubtful, "backup")),
+			Hint: "A thief may have made such backups. If they are yours, keep the originals.",
+		})
 	}
 	if len(r.Partial) > 0 {
 		gaps = append(gaps, report.Gap{
@@ -153,8 +151,9 @@ func (a *app) importRestic(ctx context.Context, m *machine.Machine, location, pa
 		return err
 	}
 
-	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (backup.ImportReport, error) {
-		return backup.ImportRestic(ctx, from, to.Catalog, config.FolderName, progress)
+	return a.importTo(ctx, m, func(to *backup.Repo, progress func(report.Progress)) (history.Copied, error) {
+		imported, err := backup.ImportRestic(ctx, from, to.Catalog, config.FolderName, progress)
+		return history.Copied{ImportReport: imported}, err
 	})
 }
 

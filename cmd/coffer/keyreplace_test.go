@@ -183,11 +183,11 @@ func TestForgeryIsNotCopied(t *testing.T) {
 	testuser.Shell(t, p.home, "cp .local/state/coffer/history "+thief.path(".local/state/coffer"))
 	thief.saves("forged")
 
-	p.says("Not copied: 1 backup", exitOK, "target", "add", t.TempDir(), "--history")
+	p.says("Not copied: 1 backup", exitIncomplete, "target", "add", t.TempDir(), "--history")
 	p.sees("mine", "restore", p.path("letter"), "--to", "-")
 
 	other := ready(t)
-	other.says("Not copied: 1 backup", exitOK, "import", p.path("target"), "--paper-key", next, "--forgotten")
+	other.says("Not copied: 1 backup", exitIncomplete, "import", p.path("target"), "--paper-key", next, "--forgotten")
 }
 
 // A thief with the old key deletes all backups with the new one. Then the recovery asks before it uses his settings.

@@ -447,7 +447,8 @@ func (w *world) addTarget(n int) {
 	w.copiedDamage = w.copiedDamage || n%2 == 1 && w.anyDrive((*drive).isDamaged)
 	w.plug(d, true)
 	r := w.coffer("target", "add", w.path("media", d.name), fmt.Sprint("--history=", n%2 == 1))
-	w.requireCause(r, d.full || d.damaged || n%2 == 1 && w.anyDrive((*drive).faulty))
+	doubts := len(w.papers) > 1 && strings.Contains(r.String(), "with an older key")
+	w.requireCause(r, d.full || d.damaged || doubts || (n%2 == 1 && w.anyDrive((*drive).faulty)))
 	w.readTargets()
 }
 

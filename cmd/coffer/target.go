@@ -159,9 +159,8 @@ func (a *app) copyHistory(ctx context.Context, t *machine.Target) []report.Gap {
 	meter := a.meter(t.Name)
 	r, err := history.CopyTo(ctx, t, meter.update)
 	meter.stop()
-	a.noteDoubtful(r)
 
-	gaps := copyGaps(r.ImportReport)
+	gaps := copyGaps(r)
 	if err != nil {
 		err = fmt.Errorf("not all earlier backups are copied: %w", err)
 		again := fmt.Sprintf("To go on: coffer target remove %s. Then add it again with --history.",
