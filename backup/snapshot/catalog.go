@@ -334,13 +334,10 @@ func (c *Catalog) Copies(
 	return copies, l.Err()
 }
 
-// CopyOrigin returns the Origin that a copy of s gets. An import copies only one snapshot with each Origin.
-func (s *Snapshot) CopyOrigin() string { return cmp.Or(s.Origin, CofferOrigin+s.First.String()) }
-
 // export returns a copy of s without the fields that refer to objects of its repository.
 func (s *Snapshot) export() Snapshot {
 	exported := *s
-	exported.Origin = s.CopyOrigin()
+	exported.Origin = cmp.Or(s.Origin, CofferOrigin+s.First.String())
 	exported.ID = ""
 	exported.Name = pack.Name{}
 	exported.Parent = ""

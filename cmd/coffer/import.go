@@ -107,7 +107,7 @@ func copyGaps(r history.Copied) (gaps []report.Gap) {
 	if r.Doubtful > 0 {
 		gaps = append(gaps, report.Gap{
 			Kind: "not copied",
-			Text: fmt.Sprintf("Not copied: %s with an older key, from after the key was replaced.",
+			Text: fmt.Sprintf("Not copied: %s with an older key, but later than a backup with a newer key.",
 				human.Count(r.Doubtful, "backup")),
 			Hint: "A thief may have made such backups. If they are yours, keep the originals.",
 		})

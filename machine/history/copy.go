@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"coffer/backup"
@@ -40,9 +39,9 @@ func CopyTo(ctx context.Context, t *machine.Target, progress func(report.Progres
 	return Copied{}, fmt.Errorf("no other target answers: %w", upstream.ErrUnavailable)
 }
 
-// Copy copies the backups in the repositories of one target to another repository, those with the oldest key first.
-// With forgotten, it also copies forgotten backups whose data is still there. An error does not stop the other
-// repositories, and the result sums up all of them.
+// Copy copies the backups in the repositories of one target to another repository. from is sorted, the newest key
+// first. With forgotten, it also copies forgotten backups whose data is still there. A failed import does not stop the
+// other repositories, and the result sums up all of them. But if a repository cannot be listed, nothing is copied.
 //
 // It leaves out the backups that [setAside] doubts. Their copies would have a newer key, so a restore would trust them.
 // Decision 0195 lists what this does not prevent.
@@ -55,7 +54,8 @@ func Copy(
 	}
 	all.Doubtful = doubtful
 
-	for _, repo := range slices.Backward(from) {
+	// The newest key comes first, because an import copies only one backup with each origin. A thief can claim any.
+	for _, repo := range from {
 		options := backup.ImportOptions{Forgotten: forgotten, Progress: progress}
 		if repo.Age > 0 {
 			options.Wanted = h.judgedIn(repo)
@@ -77,20 +77,21 @@ func Copy(
 func judgeOriginals(
 	ctx context.Context, from []*machine.Repository, forgotten bool,
 ) (h *History, doubtful int, err error) {
-	h, err = Gather(nil, from, func(r *backup.Repo) ([]*snapshot.Snapshot, error) {
-		var until time.Time
-		if forgotten {
-			until = endOfTime
-		}
-		all, err := r.Rewind(ctx, until)
+	var until time.Time
+	if forgotten {
+		until = endOfTime
+	}
 
-		// No other repository is judged by the oldest one, and its import reports the error.
-		if r == from[len(from)-1].Repo {
-			return all, nil
+	// The import reports damage. But another error may pass, and the import would then skip backups without a word.
+	var unreadable error
+	h, err = Gather(nil, from, func(r *backup.Repo) ([]*snapshot.Snapshot, error) {
+		all, err := r.Rewind(ctx, until)
+		if machine.Unreadable(err) {
+			unreadable = errors.Join(unreadable, err)
 		}
-		return all, err
+		return all, nil
 	})
-	if err != nil {
+	if err := errors.Join(err, unreadable); err != nil {
 		return nil, 0, err
 	}
 
@@ -110,18 +111,14 @@ func judgeOriginals(
 // endOfTime is later than the time at which any backend has received a backup.
 var endOfTime = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// judgedIn returns a function that accepts those backups of repo that h has. It refuses one that claims to be the same
-// as a backup with a newer key, because its copy would take the place of that backup.
+// judgedIn returns a function that accepts those backups of repo that h has. So it refuses a backup that a thief has
+// added since h was listed.
 func (h *History) judgedIn(repo *machine.Repository) func(*snapshot.Snapshot) bool {
 	ids := make(map[string]bool)
-	newer := make(map[string]bool)
 	for _, s := range h.Backups {
-		switch in := h.repoOf[s]; {
-		case in == repo:
+		if h.repoOf[s] == repo {
 			ids[s.ID] = true
-		case in.Age < repo.Age:
-			newer[s.CopyOrigin()] = true
 		}
 	}
-	return func(s *snapshot.Snapshot) bool { return ids[s.ID] && !newer[s.CopyOrigin()] }
+	return func(s *snapshot.Snapshot) bool { return ids[s.ID] }
 }

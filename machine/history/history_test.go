@@ -74,20 +74,3 @@ func TestCopyWithOlderKeyIsNotDoubtful(t *testing.T) {
 		}
 	}
 }
-
-// A thief can read the names of the backups with the new key, and claim that his backup is the original of one.
-func TestForgedOriginIsNotCopied(t *testing.T) {
-	newest, older := &machine.Repository{}, &machine.Repository{Age: 1}
-	honest := &snapshot.Snapshot{ID: "a"}
-	forged := &snapshot.Snapshot{ID: "b", Origin: honest.CopyOrigin()}
-	early := &snapshot.Snapshot{ID: "c", Origin: "coffer:c"}
-	h := &History{
-		Backups: []*snapshot.Snapshot{early, forged, honest},
-		repoOf:  map[*snapshot.Snapshot]*machine.Repository{honest: newest, forged: older, early: older},
-	}
-
-	wanted := h.judgedIn(older)
-	if wanted(forged) || !wanted(early) || wanted(&snapshot.Snapshot{ID: "d", Origin: "coffer:d"}) {
-		t.Error("want only the early backup, and neither the forged one nor one that has arrived since")
-	}
-}
