@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"sync"
@@ -351,6 +352,11 @@ func everyWay(t *testing.T, begin func(t *testing.T) trial) (straight *flowRun) 
 		t.FailNow()
 	}
 
+	// With the race detector, the straight way is enough, because "make test" tries all others.
+	if detectsRaces() {
+		return straight
+	}
+
 	for at, s := range straight.Screens {
 		if at < slices.Index(straight.titles(), from) {
 			continue
@@ -374,6 +380,12 @@ func everyWay(t *testing.T, begin func(t *testing.T) trial) (straight *flowRun) 
 		}
 	}
 	return straight
+}
+
+// detectsRaces reports whether the race detector runs, which makes stories and flows many times slower.
+func detectsRaces() bool {
+	info, ok := debug.ReadBuildInfo()
+	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
 // runWith reacts to one screen with way, and then finishes the flow. It returns the last run.
