@@ -184,7 +184,11 @@ func TestPowerCutDuringRestore(t *testing.T) {
 		cutPower(t, disk)
 	})}
 	p.restart()
-	wantCode(t, p.Restore(t.Context(), RestoreOptions{}), ErrDenied)
+
+	// The restore reads ahead, so either the drive or the disk fails first.
+	if err := p.Restore(t.Context(), RestoreOptions{}); err == nil {
+		t.Fatal("the restore succeeds in spite of the power cut")
+	}
 
 	testuser.Shell(t, dir, "umount disk; mount -o loop image disk")
 	p.config.Drive = drive
