@@ -52,8 +52,8 @@ func shortestRounds(states map[string]reread.State) map[string]reread.Round {
 	return rounds
 }
 
-// Differed returns the sorted paths of files that had a new content without a new size or time, and that a backup has
-// saved within the given time. dir and the error are as in [RereadRounds].
+// Differed returns the sorted paths of files whose content changed without a new size or time. It lists only files that
+// a backup has saved within the given time. dir and the error are as in [RereadRounds].
 func Differed(dir string, within time.Duration) ([]string, error) {
 	states, err := reread.States(dir)
 

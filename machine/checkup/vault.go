@@ -126,7 +126,7 @@ func (f *vaultFindings) password(r *client.Report, patience time.Duration) {
 	f.passwordServers(r, patience)
 }
 
-// passwordGuesses reports tries that somebody has made with the card.
+// passwordGuesses reports the guesses that the card has signed.
 func (f *vaultFindings) passwordGuesses(r *client.Report) {
 	p := r.Password
 	switch {

@@ -41,7 +41,8 @@ func CopyTo(ctx context.Context, t *machine.Target, progress func(report.Progres
 
 // Copy copies the backups in the repositories of one target to another repository. from is sorted, the newest key
 // first. With forgotten, it also copies forgotten backups whose data is still there. A failed import does not stop the
-// other repositories, and the result sums up all of them. But if a repository cannot be listed, nothing is copied.
+// other repositories. But if a repository cannot be listed, nothing is copied. The result sums up all repositories,
+// except that Files, Bytes and Read count only the oldest one.
 //
 // It leaves out the backups that [setAside] doubts. Their copies would have a newer key, so a restore would trust them.
 // Decision 0195 lists what this does not prevent.
