@@ -122,11 +122,16 @@ func parseDay(s string, today time.Time, hasClock bool) (time.Time, error) {
 		}
 	}
 
-	// A date without a year means the last such day.
-	day, err := time.Parse("2 January", s)
-	day = time.Date(today.Year(), day.Month(), day.Day(), 0, 0, 0, 0, time.UTC)
-	if day.After(today) {
-		day = day.AddDate(-1, 0, 0)
+	date, err := time.Parse("2 January", s)
+	if err != nil {
+		return date, err
 	}
-	return day, err
+
+	// A date without a year means the last such day. For 29 February, that may be some years ago.
+	for year := today.Year(); ; year-- {
+		day := time.Date(year, date.Month(), date.Day(), 0, 0, 0, 0, time.UTC)
+		if day.Day() == date.Day() && !day.After(today) {
+			return day, nil
+		}
+	}
 }

@@ -18,6 +18,7 @@ func TestParseUntil(t *testing.T) {
 		"2 January 2024": "2024-01-03 00:00", "2026-10-25": "2026-10-26 00:00", // 25 hours
 		"2 days ago": "2026-12-19 00:00", "2d": "2026-12-19 00:00", "2 Days ago 18:40": "2026-12-18 18:41", "last week": "2026-12-14 00:00", "a month ago": "2026-11-21 00:00",
 		"last Sunday": "2026-12-14 00:00", "last Saturday": "2026-12-20 00:00", "last year": "2025-12-21 00:00",
+		"29 February": "2024-03-01 00:00",
 	} {
 		got, err := ParseUntil(s, now)
 		if got = got.Add(1); err != nil || got.Format("2006-01-02 15:04") != want || got.Nanosecond() != 0 {
