@@ -72,6 +72,12 @@ func Repository(b upstream.Backend, id seal.ID) upstream.Backend {
 	return upstream.Sub(b, Folder(id))
 }
 
+// HasRepository reports whether the folder of a repository contains any object. It verifies nothing.
+func HasRepository(ctx context.Context, b upstream.Backend, id seal.ID) (bool, error) {
+	some, err := names(ctx, b, Folder(id), "", 1)
+	return len(some) > 0, err
+}
+
 // list returns the profiles of all repositories at a target, the newest key first. It includes a copy that differs, and
 // verifies nothing. The error is [ErrNotSetUp] if there is no repository.
 //

@@ -232,9 +232,24 @@ func (t *Target) verify(ctx context.Context, b upstream.Backend) error {
 	switch {
 	case errors.Is(openErr, upstream.ErrUnavailable):
 		return openErr
+	case errors.Is(openErr, seal.ErrKey) && fileErr != nil:
+		return t.requireOwnFolder(ctx, b)
 	case proven == expected, proven == none && fileErr != nil:
 		// Either a repository proves the id, or neither source gives any id. Mere damage must not stop backups.
 		return nil
+	}
+	return ErrOtherTarget
+}
+
+// requireOwnFolder returns [ErrOtherTarget] unless b has the folder of one of this machine's repositories. If no key
+// opens anything, this tells a damaged target from the target of another person.
+func (t *Target) requireOwnFolder(ctx context.Context, b upstream.Backend) error {
+	id := t.State().ID
+	for _, key := range t.Machine.Ring.State().Own {
+		exists, err := keyring.HasRepository(ctx, b, key.Repository(id).RepositoryID())
+		if exists || err != nil {
+			return err
+		}
 	}
 	return ErrOtherTarget
 }

@@ -1269,3 +1269,15 @@ func TestNamesakes(t *testing.T) {
 		last.sees("today … 2 B\ntoday … 1 B", "find", last.path("letter"), "--from", names[1][1])
 	}
 }
+
+// The target of another person is at the same path, and has lost its coffer.json.
+func TestOtherTargetWithoutPublicFile(t *testing.T) {
+	p := ready(t)
+	p.saves("mine")
+	other := ready(t)
+	other.saves("hers")
+	testuser.Shell(t, p.home, "rm -r target && cp -a "+other.path("target")+" target && rm target/coffer.json*")
+
+	p.says("contains another target", exitFailed, "backup")
+	testuser.Shell(t, p.home, "diff -r target/repo "+other.path("target/repo"))
+}
