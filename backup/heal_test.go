@@ -225,14 +225,17 @@ func TestCopyIntoAfterTheft(t *testing.T) {
 	to := f.second(seal.NewKey())
 	to.conf.StateDir = f.conf.StateDir
 	to.reopen()
-	if rep, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, ImportOptions{}); err != nil || len(rep.Snapshots) != 0 {
-		t.Errorf("%+v, %v", rep, err)
+	if originals, err := f.repo.Originals(t.Context(), false); err != nil || len(originals) != 0 {
+		t.Errorf("%+v, %v", originals, err)
 	}
-	rep, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, ImportOptions{Forgotten: true})
+
+	originals, err := f.repo.Originals(t.Context(), true)
+	must(t, err)
+	rep, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, originals, nil)
 	if err != nil || len(rep.Snapshots) != 1 || rep.Files != 63 {
 		t.Fatalf("%+v, %v", rep, err)
 	}
-	if again, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, ImportOptions{Forgotten: true}); err != nil || again.Present != 1 || again.Uploaded != 0 {
+	if again, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, originals, nil); err != nil || again.Present != 1 || again.Uploaded != 0 {
 		t.Errorf("a second copy did not find everything present: %+v, %v", again, err)
 	}
 	to.sound(f.src)

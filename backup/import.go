@@ -29,6 +29,18 @@ type ImportReport struct {
 	Failed    []report.FileError   `json:"failed"`    // unreadable files; their snapshots mark them as missing
 }
 
+// Add adds the result of another import to r.
+func (r *ImportReport) Add(other ImportReport) {
+	r.Snapshots = append(r.Snapshots, other.Snapshots...)
+	r.Present += other.Present
+	r.Partial = append(r.Partial, other.Partial...)
+	r.Files += other.Files
+	r.Bytes += other.Bytes
+	r.Read += other.Read
+	r.Uploaded += other.Uploaded
+	r.Failed = append(r.Failed, other.Failed...)
+}
+
 // foreign is another repository, from which snapshots are imported. Its methods return an error only if they cannot
 // read that repository. In this file, "there" means that repository, and "here" the one that gets the copies.
 type foreign interface {

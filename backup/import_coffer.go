@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -16,32 +15,26 @@ import (
 	"coffer/backup/tree"
 )
 
-// ImportOptions are the options of [Import]. The zero value copies all complete snapshots.
-type ImportOptions struct {
-	Forgotten bool                          // also copy forgotten snapshots whose data is still there
-	Wanted    func(*snapshot.Snapshot) bool // copy only these snapshots; nil: all
-	Progress  func(report.Progress)         // may be nil
-}
-
-// Import copies the snapshots of a repository, except those that were copied before.
-func Import(ctx context.Context, from, to *snapshot.Catalog, o ImportOptions) (ImportReport, error) {
-	// After an error in the listing, the readable snapshots are still copied.
-	copies, listErr := from.Copies(ctx, o.Forgotten, o.Wanted)
+// Import copies snapshots of the repository from, except those that were copied before. originals come from
+// [snapshot.Catalog.Originals]. progress may be nil.
+func Import(
+	ctx context.Context, from, to *snapshot.Catalog, originals []*snapshot.Snapshot, progress func(report.Progress),
+) (ImportReport, error) {
 	if err := from.Store.Refresh(ctx); err != nil {
 		return ImportReport{}, fmt.Errorf("copying: %w", err)
 	}
 
 	source := fromRepo{chunkStore: from.Store}
 	var all []*foreignSnapshot
-	for _, s := range copies {
-		all = append(all, &foreignSnapshot{Snapshot: s, top: source.entry(&s.Root)})
+	for _, s := range originals {
+		all = append(all, &foreignSnapshot{Snapshot: s.Export(), top: source.entry(&s.Root)})
 	}
 
-	rep, importErr := importSnapshots(ctx, source, all, to, o.Progress)
-	if err := cmp.Or(importErr, listErr); err != nil {
-		return rep, fmt.Errorf("copying: %w", err)
+	result, err := importSnapshots(ctx, source, all, to, progress)
+	if err != nil {
+		return result, fmt.Errorf("copying: %w", err)
 	}
-	return rep, nil
+	return result, nil
 }
 
 // fromRepo implements foreign for a repository of coffer.

@@ -219,7 +219,7 @@ func (c *Catalog) readSnapshots(ctx context.Context, l *Listing, names []pack.Na
 	for i, err := range errs {
 		switch {
 		case err == nil:
-			found[i].stored = l.stored[names[i]]
+			found[i].setStored(l.stored[names[i]])
 			l.Counted = append(l.Counted, found[i])
 		case errors.Is(err, report.ErrNotExist):
 			// A prune has deleted it since it was listed.
@@ -307,12 +307,10 @@ func (c *Catalog) snapshot(ctx context.Context, n pack.Name) (*Snapshot, error) 
 // CofferOrigin begins the Origin of a snapshot that is a copy of a snapshot of coffer.
 const CofferOrigin = "coffer:"
 
-// Copies returns the complete snapshots, prepared for another repository. With forgotten, it includes forgotten ones
-// that still exist. If wanted is not nil, it must accept the original, too. If some snapshots are missing or damaged,
-// Copies returns the others and an error.
-func (c *Catalog) Copies(
-	ctx context.Context, forgotten bool, wanted func(*Snapshot) bool,
-) (copies []Snapshot, err error) {
+// Originals returns the snapshots that may be copied to another repository, oldest first: the complete ones, except
+// those of a thief. With forgotten, it includes forgotten ones that still exist. If some snapshots are missing or
+// damaged, Originals returns the others and an error.
+func (c *Catalog) Originals(ctx context.Context, forgotten bool) (originals []*Snapshot, err error) {
 	l, removed, err := c.listAll(ctx)
 	if err != nil {
 		return nil, err
@@ -322,20 +320,18 @@ func (c *Catalog) Copies(
 	}
 
 	c.view(func(m *machineState) {
-		for _, s := range newestVersions(l.Counted) {
+		originals = filter(newestVersions(l.Counted), func(s *Snapshot) bool {
 			// A thief's snapshot is one that would belong to this machine, except that it arrived after the theft. Its
 			// copy would count as this machine's.
-			fromThief := !m.owns(s) && s.belongsTo(m.History, m.Earlier, true)
-			if !s.Incomplete && !fromThief && (wanted == nil || wanted(s)) {
-				copies = append(copies, s.export())
-			}
-		}
+			fromThief := !m.owns(s) && slices.ContainsFunc(m.Earlier, s.isPartOf)
+			return !s.Incomplete && !fromThief
+		})
 	})
-	return copies, l.Err()
+	return originals, l.Err()
 }
 
-// export returns a copy of s without the fields that refer to objects of its repository.
-func (s *Snapshot) export() Snapshot {
+// Export returns a copy of s without the fields that refer to objects of its repository.
+func (s *Snapshot) Export() Snapshot {
 	exported := *s
 	exported.Origin = cmp.Or(s.Origin, CofferOrigin+s.First.String())
 	exported.ID = ""

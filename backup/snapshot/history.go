@@ -121,13 +121,8 @@ func filter(all []*Snapshot, keep func(*Snapshot) bool) []*Snapshot {
 	return slices.DeleteFunc(slices.Clone(all), func(s *Snapshot) bool { return !keep(s) })
 }
 
-// owns reports whether s belongs to this machine. This includes a snapshot that it has stored again after a theft.
-func (m *machineState) owns(s *Snapshot) bool {
-	if s.belongsTo(m.History, m.Earlier, false) {
-		return true
-	}
-	return s.belongsTo(m.History, m.Earlier, true) && slices.Contains(m.Wrote, s.version())
-}
+// owns reports whether s belongs to this machine.
+func (m *machineState) owns(s *Snapshot) bool { return s.belongsTo(m.History, m.Earlier) }
 
 // wrote reports whether this machine wrote s into its present history.
 func (m *machineState) wrote(s *Snapshot) bool {
@@ -136,16 +131,11 @@ func (m *machineState) wrote(s *Snapshot) bool {
 
 // guards reports whether only this machine may delete s: it wrote s, or took it over from a stolen machine.
 func (m *machineState) guards(s *Snapshot) bool {
-	if m.wrote(s) {
-		return true
-	}
-
-	stolen := func(a ancestor) bool { return a.ID == s.history && !a.Stolen.IsZero() }
-	return m.owns(s) && slices.ContainsFunc(m.Earlier, stolen)
+	return m.wrote(s) || (m.owns(s) && s.ofStolenAncestor(m.Earlier))
 }
 
 // Continues reports whether old also belongs to the machine that wrote s.
-func (s *Snapshot) Continues(old *Snapshot) bool { return old.belongsTo(s.history, s.earlier, false) }
+func (s *Snapshot) Continues(old *Snapshot) bool { return old.belongsTo(s.history, s.earlier) }
 
 // Related reports whether one of the machines that wrote s and other has replaced the other one, or whether both have
 // replaced the same machine. This stays so after their common snapshots are deleted.
@@ -181,24 +171,34 @@ func (s *Snapshot) KnowsStolen(old *Snapshot) bool {
 }
 
 // belongsTo reports whether s belongs to history, or to the part of an earlier history that it continues. If that
-// history was stolen, the backend must have received s before the theft. With trusted, this condition does not apply.
-func (s *Snapshot) belongsTo(history pack.Name, earlier []ancestor, trusted bool) bool {
+// history was stolen, the backend must have received s before the theft, or s must have a [voucher].
+func (s *Snapshot) belongsTo(history pack.Name, earlier []ancestor) bool {
 	if s.history != (pack.Name{}) && s.history == history {
 		return true
 	}
 
 	return slices.ContainsFunc(earlier, func(a ancestor) bool {
-		continued := s.history == a.ID && !s.Order().After(a.Until)
-		return continued && (trusted || s.storedBy(a.Stolen))
+		return s.isPartOf(a) && (s.storedBy(a.Stolen) || s.vouchedFor(history, earlier))
 	})
 }
 
+// isPartOf reports whether s claims to be in the continued part of an earlier history.
+func (s *Snapshot) isPartOf(a ancestor) bool { return s.history == a.ID && !s.Order().After(a.Until) }
+
 // storedBy reports whether the backend is known to have had s at time t. A zero t means any time.
-func (s *Snapshot) storedBy(t time.Time) bool {
-	if t.IsZero() {
-		return true
+func (s *Snapshot) storedBy(t time.Time) bool { return arrivedBy(s.stored, t) }
+
+// arrivedBy reports whether the time of an arrival is known, and not after limit. A zero limit accepts any arrival.
+func arrivedBy(arrival, limit time.Time) bool {
+	return limit.IsZero() || (!arrival.IsZero() && !arrival.After(limit))
+}
+
+// setStored records when the backend received the object from which s was decoded.
+func (s *Snapshot) setStored(t time.Time) {
+	s.stored = t
+	for i := range s.vouchers {
+		s.vouchers[i].stored = t
 	}
-	return !s.stored.IsZero() && !s.stored.After(t)
 }
 
 // Continue begins a new history for this machine. It takes over the snapshots of the machine that wrote last, at all

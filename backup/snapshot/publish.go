@@ -186,13 +186,15 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 	if s.Name != (pack.Name{}) {
 		s.Generation++
 	}
-	payload, err := s.encode()
+	payload, err := p.encode(s)
 	if err != nil {
 		return err
 	}
-	if _, err := decodeSnapshot(s.Name, payload); err != nil {
+	decoded, err := decodeSnapshot(s.Name, payload)
+	if err != nil {
 		return fmt.Errorf("writing a snapshot that a reader would refuse: %v", err)
 	}
+	s.vouchers = decoded.vouchers
 
 	name, sealed := c.Store.SealDoc(store.SnapshotDir, payload)
 	s.Name = name
@@ -214,6 +216,16 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 	}
 	c.Store.PutCached("snapshots", name, sealed)
 	return nil
+}
+
+// encode returns the payload that stores s. This machine vouches for a snapshot of its stolen ancestor, unless that
+// snapshot may be forged.
+func (p *Publisher) encode(s *Snapshot) ([]byte, error) {
+	payload, err := s.encode()
+	if err != nil || p.skipRecord || !s.ofStolenAncestor(p.earlier) {
+		return payload, err
+	}
+	return withVoucher(payload, voucherMAC(p.history, payload))
 }
 
 // confirm reports whether the snapshot exists, no tombstone names it, and valid packs contain all its chunks.

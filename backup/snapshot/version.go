@@ -48,6 +48,7 @@ func newestVersions(all []*Snapshot) []*Snapshot {
 			continue
 		}
 		newest.replaced = append(newest.replaced, s.Name)
+		newest.vouchers = slices.Concat(newest.vouchers, s.vouchers)
 
 		// Keep the earliest time of arrival. A version from a thief must not make a backup look newer than the theft.
 		if s.storedBy(newest.stored) {

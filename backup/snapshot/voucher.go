@@ -1,0 +1,75 @@
+package snapshot
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/fxamacker/cbor/v2"
+
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
+)
+
+// voucherKey is the key of the field Voucher in snapshotDoc.
+const voucherKey = 36
+
+// voucher proves which machine has stored a snapshot of a stolen machine again, or has copied it. Without it, later
+// machines would take the snapshot for the work of the thief, because it has arrived after the theft.
+//
+// It is a MAC whose key is the history of the storing machine. It does not reveal this history. A thief who learns the
+// history elsewhere gains nothing from a forged voucher, because he can then forge snapshots in that history itself.
+type voucher struct {
+	mac     []byte
+	payload []byte    // of the snapshot, without the voucher
+	stored  time.Time // as in [Snapshot]
+}
+
+// voucherMAC returns the MAC with which history vouches for the payload of a snapshot.
+func voucherMAC(history pack.Name, payload []byte) []byte {
+	mac := hmac.New(sha256.New, history[:])
+	mac.Write(payload)
+	return mac.Sum(nil)
+}
+
+// withVoucher returns the payload of a snapshot with another voucher, or with none if mac is nil. It keeps all other
+// fields, also unknown ones.
+func withVoucher(payload, mac []byte) ([]byte, error) {
+	var fields map[uint64]cbor.RawMessage
+	if err := store.Decoding.Unmarshal(payload, &fields); err != nil {
+		return nil, fmt.Errorf("decoding the fields of a snapshot: %w", err)
+	}
+
+	delete(fields, voucherKey)
+	if mac != nil {
+		encoded, err := store.Encoding.Marshal(mac)
+		if err != nil {
+			return nil, err
+		}
+		fields[voucherKey] = encoded
+	}
+	return store.Encoding.Marshal(fields)
+}
+
+// vouchedFor reports whether history or one of its ancestors has vouched for s. The voucher of a stolen ancestor counts
+// only if it has arrived before that theft.
+func (s *Snapshot) vouchedFor(history pack.Name, earlier []ancestor) bool {
+	for _, v := range s.vouchers {
+		vouches := func(a ancestor) bool {
+			// Anybody could compute the MAC for a machine that has no history yet.
+			known := a.ID != pack.Name{}
+			return known && arrivedBy(v.stored, a.Stolen) && hmac.Equal(v.mac, voucherMAC(a.ID, v.payload))
+		}
+		if vouches(ancestor{ID: history}) || slices.ContainsFunc(earlier, vouches) {
+			return true
+		}
+	}
+	return false
+}
+
+// ofStolenAncestor reports whether s has the history of an ancestor that was stolen.
+func (s *Snapshot) ofStolenAncestor(earlier []ancestor) bool {
+	return slices.ContainsFunc(earlier, func(a ancestor) bool { return a.ID == s.history && !a.Stolen.IsZero() })
+}
