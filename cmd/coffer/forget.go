@@ -208,6 +208,10 @@ func (a *app) forgetAt(
 
 // pruneNow frees the space of deleted backups in repos. It returns the freed bytes, also after an error.
 func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.Repository) (int64, error) {
+	if err := refuseAfterForeignDeletion(ctx, t, repos); err != nil {
+		return 0, err
+	}
+
 	var freed int64
 	for _, repo := range repos {
 		release, err := a.awaitTurn(ctx, t.Machine)
@@ -230,6 +234,21 @@ func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.
 		freed += report.RemovedBytes
 	}
 	return freed, nil
+}
+
+// refuseAfterForeignDeletion returns an error if another machine has deleted backups of this one at t. A prune would
+// end the chance to bring them back.
+func refuseAfterForeignDeletion(ctx context.Context, t *machine.Target, repos []*machine.Repository) error {
+	// Only a listing notices such a deletion. If it fails, the prune fails, too, and explains why.
+	for _, repo := range repos {
+		_, _ = repo.Snapshots(ctx)
+	}
+
+	deleted := checkup.Deleted(t)
+	if len(deleted) == 0 {
+		return nil
+	}
+	return hint(fmt.Errorf("no space was freed, because %s", deleted[0].Text), deleted[0].Fix)
 }
 
 // advisedDeletions is the number of choices that "forget --now" names at a full target.

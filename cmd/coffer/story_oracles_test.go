@@ -140,7 +140,11 @@ func (w *world) explainsGap(g report.Gap) bool {
 	return false
 }
 
-func (w *world) explainsLoss() bool { return w.accident || w.twin || w.lastBackupGone || w.oldCopy }
+func (w *world) explainsLoss() bool {
+	// With a new key, coffer recognises a copy only if it is not older than its original.
+	unrecognisedMove := w.movedBackInTime && len(w.papers) > 1
+	return w.accident || w.twin || w.lastBackupGone || w.oldCopy || unrecognisedMove
+}
 
 // hasDeleted reports whether a file that the user once had is missing at a later moment.
 func (w *world) hasDeleted() bool {
@@ -297,11 +301,27 @@ func (w *world) follow(command, dir string, folders []string) (fileSet, []report
 		return w.readFiles(dir, folders...), gaps
 	}
 
+	if slices.Contains(args, "--at") {
+		w.noteReplaced(r)
+	}
 	home := os.Getenv("HOME")
 	if home == w.pc.home {
 		w.adopt()
 	}
 	return w.readFiles(home, folders...), gaps
+}
+
+// noteReplaced records the files that a restore has moved to Replaced, and has named in its result.
+func (w *world) noteReplaced(r reply) {
+	var result restoreResult
+	w.decode(r, &result)
+	for _, restored := range result.Restored {
+		for _, moved := range restored.Replaced {
+			data, err := os.ReadFile(moved.To)
+			w.must(err)
+			w.replaced[moved.From] = string(data)
+		}
+	}
 }
 
 // judgeVisit complains if reading on the machine p has left a trace.

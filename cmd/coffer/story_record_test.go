@@ -5,6 +5,7 @@ package main
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -26,6 +27,8 @@ type record struct {
 	backups   []*madeBackup // oldest first
 	somewhere floors        // what a ✓ in the status has promised, on any of the disks
 	lastGood  []*madeBackup // of pics on each disk, before the present accident
+
+	replaced fileSet // what the user has moved to Replaced with "restore --at", by its former absolute path
 
 	bucket bucketRecord
 	vault  vaultRecord
@@ -51,13 +54,14 @@ type happened struct {
 	busyFileWaited  bool // a backup of the service has left out a change
 	lastBackupGone  bool // the only disk with the last backup was removed from the settings
 	oldCopy         bool // after a deletion, an older copy has replaced a disk
+	movedBackInTime bool // the moved photos may look older than their originals, because the clock was set back
 	nasInSettings   bool // the newest backup with the newest key may still list the share that the user has given away
 
 	logDeleted time.Time // when a program has last deleted its busy log
 }
 
 func newRecord() record {
-	return record{editions: make(map[string][]edition), somewhere: floors{}}
+	return record{editions: make(map[string][]edition), somewhere: floors{}, replaced: fileSet{}}
 }
 
 // fileSet contains the content of files, by path.
@@ -206,9 +210,13 @@ func (w *world) adopt() (complete bool) {
 
 	complete = true
 	for _, path := range w.paths() {
-		if !w.satisfies(path, files[path], promised[path]) {
-			complete = false
-		} else if w.mounted(path) {
+		isBack := w.satisfies(path, files[path], promised[path])
+		complete = complete && isBack
+
+		// She had the newest version, and has then asked for an older backup. coffer has told her where the version is.
+		aside, wasReplaced := w.replaced[filepath.Join(w.pc.home, path)]
+		choseOlder := wasReplaced && w.satisfies(path, aside, promised[path])
+		if (isBack || choseOlder) && w.mounted(path) {
 			w.intend(path, files[path])
 		}
 	}

@@ -203,6 +203,7 @@ func (w *world) moveAlbum(n int) {
 		w.massChange = true
 	}
 
+	w.movedBackInTime = w.movedBackInTime || w.clockBack
 	w.album = pick(slices.Index(albumPlaces, w.album)+1, albumPlaces...)
 	files := w.observe().files
 	w.gradually(n, photos, func(photo string) {
@@ -339,12 +340,17 @@ func (w *world) backup(flags ...string) reply {
 // forget applies [keep]. With an even digit, it also frees the space.
 func (w *world) forget(n int) {
 	r := w.coffer("forget", fmt.Sprint("--now=", n%2 == 0))
-	w.requireCause(r, w.anyDrive((*drive).faulty))
+	w.requireCause(r, w.anyDrive((*drive).faulty) || w.sparesDeleted(r))
 	for _, d := range w.drives {
 		if d.plugged && !d.damaged {
 			w.judgeKept(d, r.status == exitOK)
 		}
 	}
+}
+
+// sparesDeleted reports whether r is the refusal to free backups that a replaced machine or a thief has deleted.
+func (w *world) sparesDeleted(r reply) bool {
+	return (w.twin || w.theft) && strings.Contains(r.String(), "because somebody has deleted")
 }
 
 // check types "coffer check".
@@ -535,7 +541,7 @@ func (w *world) forgetOldKey(int) {
 	}
 
 	r := w.coffer("forget", "--old-key", "--yes", "--now")
-	w.requireCause(r, w.anyDrive((*drive).faulty))
+	w.requireCause(r, w.anyDrive((*drive).faulty) || w.sparesDeleted(r))
 
 	newest := make(map[string]string)
 	seen := make(map[string]bool)

@@ -99,6 +99,7 @@ func TestDeletedBackupsAreReported(t *testing.T) {
 		if got := p.run(exitOK, "backup") + p.run(exitFailed, "status"); strings.Count(got, report) != 2 || !strings.Contains(got, end) {
 			t.Fatalf("got %s", got)
 		}
+		p.says("o space was freed", exitFailed, "forget", "--now")
 		p.run(exitOK, strings.Fields(end)...)
 		p.run(exitOK, "forget", p.backupIDs("target")[0])
 		if got := p.run(exitFailed, "status"); strings.Contains(got, "deleted") {
@@ -120,4 +121,22 @@ func TestDeletedOldBackupsAreReported(t *testing.T) {
 	thief.run(exitOK, append([]string{"forget"}, old...)...)
 	p.says("Somebody has deleted 1 backup", exitOK, "backup", "--keep", "today")
 	p.says("again", exitOK, "forget", "--undo")
+}
+
+// The backups that came back after a theft also belong to the machine after the next one.
+func TestRevivedBackupsOnLaterMachine(t *testing.T) {
+	stolen := ready(t)
+	stolen.saves("dear")
+	target := stolen.path("target")
+	storedDaysAgo(t, target)
+	stolen.run(exitOK, append([]string{"forget"}, stolen.backupIDs("target")...)...)
+
+	second := newPerson(t)
+	second.run(exitOK, "recover", "--yes", "--target", target, "--paper-key", stolen.home+".key", "--rewind", "yesterday")
+	revived := second.backupIDs("target")[0]
+	second.run(exitOK, "forget", "--now")
+	second.saves("new")
+
+	third := second.recovers("new", target, stolen.home+".key")
+	third.sees("dear", "restore", third.path("letter"), "--at", revived, "--to", "-")
 }
