@@ -26,11 +26,11 @@ type Baseline struct {
 	Partial bool     // the last backup scanned only the touched paths
 	Differs []string // absolute paths that the last backup found changed; each includes all paths below it
 
-	snapshot  string // ID; empty: the next backup scans everything
-	store     weak.Pointer[store.Store]
-	losses    int           // [store.Store.Losses] before the scan
-	selection scan.Options  // the rules that chose the files
-	found     report.Report // what is wrong with the files
+	snapshot   string // ID; empty: the next backup scans everything
+	store      weak.Pointer[store.Store]
+	packLosses int           // [store.Store.Losses] before the scan
+	selection  scan.Options  // the rules that chose the files
+	problems   report.Report // what is wrong with the files
 }
 
 // errNeedsFullScan means that the result of a partial scan must not be published.
@@ -46,7 +46,7 @@ func (x *run) touchedPaths() []string {
 
 	// Untouched directories are not read, so the repository must still have all their data.
 	sameParent := x.parent != nil && x.parent.ID == b.snapshot && !x.parent.Single
-	nothingLost := b.store.Value() == x.repo.Store && b.losses == x.losses && x.publisher.LostPacks == 0
+	nothingLost := b.store.Value() == x.repo.Store && b.packLosses == x.packLosses && x.publisher.LostPacks == 0
 	if !sameParent || !nothingLost || !reflect.DeepEqual(b.selection, x.options.selection()) {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (x *run) touchedPaths() []string {
 	}
 
 	// No event says that a program has unlocked a file.
-	for _, f := range b.found.Failed {
+	for _, f := range b.problems.Failed {
 		if f.Err == report.ErrInUse.Error() {
 			paths = append(paths, f.Path)
 		}
@@ -70,9 +70,9 @@ func (x *run) touchedPaths() []string {
 	return paths
 }
 
-// compare sets x.differs to the paths that have changed since the parent snapshot. After a partial scan, it also
+// findChanges sets x.differs to the paths that have changed since the parent snapshot. After a partial scan, it also
 // completes res, so that it describes the whole source. If this is not possible, it returns errNeedsFullScan.
-func (x *run) compare(ctx context.Context, res *scan.Result) error {
+func (x *run) findChanges(ctx context.Context, res *scan.Result) error {
 	// Until more is known, the whole source counts as changed.
 	x.differs = []string{x.options.Path}
 	if x.options.Baseline == nil || x.parent == nil || res.Single {
@@ -99,15 +99,15 @@ func (x *run) compare(ctx context.Context, res *scan.Result) error {
 	return nil
 }
 
-// addUntouched adds what is known about the other paths to the result of a partial scan. more is the change of the
+// addUntouched adds what is known about the other paths to the result of a partial scan. delta is the change of the
 // totals.
-func (x *run) addUntouched(res *scan.Result, more report.Statistics) {
+func (x *run) addUntouched(res *scan.Result, delta report.Statistics) {
 	r := &res.Report
 	before := x.parent.Stats
-	r.Files = max(before.Files+more.Files, 0)
-	r.Dirs = max(before.Dirs+more.Dirs, 0)
-	r.Others = max(before.Others+more.Others, 0)
-	r.Bytes = max(before.Bytes+more.Bytes, 0)
+	r.Files = max(before.Files+delta.Files, 0)
+	r.Dirs = max(before.Dirs+delta.Dirs, 0)
+	r.Others = max(before.Others+delta.Others, 0)
+	r.Bytes = max(before.Bytes+delta.Bytes, 0)
 	r.Unchanged = max(r.Files-r.New-r.Changed, 0)
 
 	res.Users = merged(x.parent.Users, res.Users)
@@ -116,7 +116,7 @@ func (x *run) addUntouched(res *scan.Result, more report.Statistics) {
 	// The problems that the last backup has found still apply to the paths that this scan has not examined.
 	examined := scan.Examined(x.options.Path, x.touched)
 	examinedFile := func(f report.FileError) bool { return examined(f.Path) }
-	found := &x.options.Baseline.found
+	found := &x.options.Baseline.problems
 	kept := report.Report{
 		Failed:   slices.DeleteFunc(slices.Clone(found.Failed), examinedFile),
 		Warnings: slices.DeleteFunc(slices.Clone(found.Warnings), examinedFile),
@@ -140,8 +140,8 @@ func merged(older, newer map[uint32]string) map[uint32]string {
 	return all
 }
 
-// remember updates the baseline with the result of the run. After an error, the next backup scans everything.
-func (x *run) remember(s *snapshot.Snapshot, rep *report.Report, err error) {
+// updateBaseline updates the baseline with the result of the run. After an error, the next backup scans everything.
+func (x *run) updateBaseline(s *snapshot.Snapshot, rep *report.Report, err error) {
 	b := x.options.Baseline
 	if b == nil {
 		return
@@ -157,7 +157,7 @@ func (x *run) remember(s *snapshot.Snapshot, rep *report.Report, err error) {
 
 	b.snapshot = s.ID
 	b.store = weak.Make(x.repo.Store)
-	b.losses = x.losses
+	b.packLosses = x.packLosses
 	b.selection = x.options.selection()
-	b.found = report.Report{Failed: rep.Failed, Warnings: rep.Warnings, Busy: rep.Busy, InCloud: rep.InCloud}
+	b.problems = report.Report{Failed: rep.Failed, Warnings: rep.Warnings, Busy: rep.Busy, InCloud: rep.InCloud}
 }

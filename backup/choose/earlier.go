@@ -24,27 +24,28 @@ func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 		return
 	}
 
-	// The loop goes back in time. next is the history of the machine after b, and seen is its last compared backup.
-	next := p.Backup.History
-	seen := p.Backup.Seen
+	// The loop goes back in time. nextMachine is the history of the machine after b. comparedUntil is the order of the
+	// last backup that this machine has compared with its files.
+	nextMachine := p.Backup.History
+	comparedUntil := p.Backup.Seen
 	for _, b := range c.all {
 		if b.Source != p.Backup.Source || !p.Backup.after(b) {
 			continue
 		}
-		if b.History == next {
-			seen = laterTime(seen, b.Seen)
+		if b.History == nextMachine {
+			comparedUntil = laterTime(comparedUntil, b.Seen)
 			continue
 		}
 
 		// Another target may have a backup with the same files.
-		isSeen := func(o Backup) bool { return !o.Order().After(seen) && o.Root.Subtree == b.Root.Subtree }
+		isSeen := func(o Backup) bool { return !o.Order().After(comparedUntil) && o.Root.Subtree == b.Root.Subtree }
 		if !slices.ContainsFunc(c.all, isSeen) && !c.isComparedCheckpoint(b) {
 			c.noteAhead(ctx, p, b, p.Path, true)
 		}
 		if !b.Incomplete {
-			c.noteKeptEarlier(ctx, p, b)
-			next = b.History
-			seen = b.Seen
+			c.noteInheritedStale(ctx, p, b)
+			nextMachine = b.History
+			comparedUntil = b.Seen
 		}
 	}
 }
@@ -59,14 +60,14 @@ func (c *chooser) isComparedCheckpoint(b Backup) bool {
 	return b.Incomplete && slices.ContainsFunc(c.all, hasCompared)
 }
 
-// noteKept adds a gap if the backup of p could not read a path, and another repository has a later state of it.
-func (c *chooser) noteKept(ctx context.Context, p Part) {
+// noteStale adds a gap if the backup of p could not read a path, and another repository has a later state of it.
+func (c *chooser) noteStale(ctx context.Context, p Part) {
 	others := newestElsewhere(c.all, p.Backup)
 	if !p.Backup.Partial || len(others) == 0 {
 		return
 	}
 
-	paths, err := keptPaths(ctx, p)
+	paths, err := stalePaths(ctx, p)
 	if err != nil {
 		c.gaps = append(c.gaps, Unreadable(p.Backup, err))
 		return
@@ -78,16 +79,16 @@ func (c *chooser) noteKept(ctx context.Context, p Part) {
 	}
 }
 
-// noteKeptEarlier is like noteKept, for the last backup of an earlier machine. The next machine may have restored the
-// old entries of last, and saved them as its own files.
-func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
+// noteInheritedStale is like noteStale, for the last backup of an earlier machine. The next machine may have restored
+// the old entries of last, and saved them as its own files.
+func (c *chooser) noteInheritedStale(ctx context.Context, p Part, last Backup) {
 	ofSameMachine := slices.DeleteFunc(slices.Clone(c.all), func(b Backup) bool { return b.History != last.History })
 	others := newestElsewhere(ofSameMachine, last)
 	if !last.Partial || last.Offline != "" || len(others) == 0 {
 		return
 	}
 
-	then, err := partIn(ctx, last, p.Path)
+	lastPart, err := partIn(ctx, last, p.Path)
 	if errors.Is(err, snapshot.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
 		return
 	}
@@ -95,7 +96,7 @@ func (c *chooser) noteKeptEarlier(ctx context.Context, p Part, last Backup) {
 		c.gaps = append(c.gaps, Unreadable(last, err))
 		return
 	}
-	paths, err := keptPaths(ctx, then)
+	paths, err := stalePaths(ctx, lastPart)
 	if err != nil {
 		c.gaps = append(c.gaps, Unreadable(last, err))
 		return
@@ -157,8 +158,8 @@ func newestElsewhere(all []Backup, own Backup) (others []Backup) {
 	return others
 }
 
-// keptPaths returns the outermost paths in p whose entries come from an earlier backup, or have no content.
-func keptPaths(ctx context.Context, p Part) (paths []string, err error) {
+// stalePaths returns the outermost paths in p whose entries come from an earlier backup, or have no content.
+func stalePaths(ctx context.Context, p Part) (paths []string, err error) {
 	// If the path itself or a directory above it was kept, all of p is old.
 	for dir := p.Path; Within(p.Backup.Covers(), dir); dir = filepath.Dir(dir) {
 		above, err := partIn(ctx, p.Backup, dir)
@@ -213,7 +214,7 @@ func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, 
 		return
 	}
 
-	g := newGap(Newer, "Another backup%s has newer versions of %s.", b.where(), human.Count(files, "file"))
+	g := newGap(Newer, "Another backup%s has newer versions of %s.", b.offlineSuffix(), human.Count(files, "file"))
 	g.Path = path
 	g.Other = b
 	c.gaps = append(c.gaps, g)

@@ -71,7 +71,7 @@ func (c *chooser) findGaps(ctx context.Context, parts []Part) (gaps []Gap) {
 		for _, p := range parts {
 			c.noteNewer(ctx, p)
 			c.noteUnseen(ctx, p)
-			c.noteKept(ctx, p)
+			c.noteStale(ctx, p)
 		}
 	}
 
@@ -126,15 +126,15 @@ func (c *chooser) noteUnsaved(ctx context.Context, top Part) {
 		if Within(top.Path, path) {
 			g := Unsaved(source)
 			g.Path = path
-			g.Other = c.beforeLeftOut(ctx, source, path)
+			g.Other = c.backupWithLeftOutFiles(ctx, source, path)
 			c.gaps = append(c.gaps, g)
 		}
 	}
 }
 
-// beforeLeftOut returns the newest backup around a new source that has files of it which the outer source leaves out
-// now. It returns none if the restore takes its files from this backup anyway.
-func (c *chooser) beforeLeftOut(ctx context.Context, source, path string) Backup {
+// backupWithLeftOutFiles returns the newest backup around a new source that has files of it which the outer source
+// leaves out now. It returns none if the restore takes its files from this backup anyway.
+func (c *chooser) backupWithLeftOutFiles(ctx context.Context, source, path string) Backup {
 	if c.LeftOut == nil {
 		return Backup{}
 	}
@@ -212,20 +212,20 @@ func (c *chooser) noteNewer(ctx context.Context, p Part) {
 		case err != nil:
 			c.gaps = append(c.gaps, Unreadable(b, err))
 		case files > 0:
-			c.gaps = append(c.gaps, newer(p, b, files))
+			c.gaps = append(c.gaps, newerGap(p, b, files))
 		}
 	}
 }
 
-func newer(p Part, later Backup, files int) Gap {
-	g := newGap(Newer, "A later backup%s has newer versions of %s.", later.where(), human.Count(files, "file"))
+func newerGap(p Part, later Backup, files int) Gap {
+	g := newGap(Newer, "A later backup%s has newer versions of %s.", later.offlineSuffix(), human.Count(files, "file"))
 	g.Path = p.Path
 	g.Other = later
 	return g
 }
 
-// where names the target of an offline backup, as the end of a phrase. It returns "" for other backups.
-func (b Backup) where() string {
+// offlineSuffix names the target of an offline backup, as the end of a phrase. It returns "" for other backups.
+func (b Backup) offlineSuffix() string {
 	if b.Offline == "" {
 		return ""
 	}

@@ -171,7 +171,7 @@ func (c *comparison) hides(at comparedDir, old, fresh *tree.Entry, olds, news []
 	if c.hidden == nil || !at.counted || !isDir(fresh) {
 		return false
 	}
-	return countVanished(olds, news) >= few && c.hidden(at.path, old, fresh)
+	return countVanished(olds, news) >= minForLoss && c.hidden(at.path, old, fresh)
 }
 
 // entries compares two states of a directory. If hides is true, the names that only olds has are absent.
@@ -260,13 +260,13 @@ func (c *comparison) entry(ctx context.Context, in comparedDir, old, fresh *tree
 	case old == nil || old.Flags&tree.Missing != 0:
 		// The old backup has no content that could be gone.
 		if fresh != nil {
-			c.arrive(in, fresh, old == nil)
+			c.noteArrival(in, fresh, old == nil)
 		}
 		return nil
 	case old.Type == tree.Dir && (old.Count > 0 || fresh != nil):
 		// The entries of a directory go one by one. Only a deleted empty directory is itself gone, below.
 		if fresh != nil && fresh.Type != tree.Dir {
-			c.arrive(in, fresh, false)
+			c.noteArrival(in, fresh, false)
 		}
 		in.path = tree.Join(in.path, old.Name)
 		return c.dir(ctx, in, old, fresh)
@@ -276,7 +276,7 @@ func (c *comparison) entry(ctx context.Context, in comparedDir, old, fresh *tree
 
 	// old was replaced or deleted.
 	if fresh != nil {
-		c.arrive(in, fresh, false)
+		c.noteArrival(in, fresh, false)
 	}
 	name := tree.Join(in.path, old.Name)
 	kind := kindOf(old, fresh, in.absent || c.isStale(name, old, fresh))
@@ -301,7 +301,7 @@ func (c *comparison) isStale(name string, old, fresh *tree.Entry) bool {
 	return isEarlierVersion && c.tooOld != nil && c.tooOld(name, fresh.Mtime)
 }
 
-func (c *comparison) arrive(in comparedDir, e *tree.Entry, newName bool) {
+func (c *comparison) noteArrival(in comparedDir, e *tree.Entry, newName bool) {
 	c.arrivals = append(c.arrivals, arrival{path: tree.Join(in.path, e.Name), entry: *e, newName: newName})
 }
 
@@ -407,15 +407,15 @@ func (c *comparison) newNoise() map[string][]string {
 	// Noise that the old backup had under another name has only moved, and is not new.
 	departed := make(map[content]bool)
 	for _, g := range c.gone {
-		for _, mark := range g.content.marks(c.fresh.Key) {
-			departed[mark] = departed[mark] || g.noise
+		for _, fingerprint := range g.content.fingerprints(c.fresh.Key) {
+			departed[fingerprint] = departed[fingerprint] || g.noise
 		}
 	}
 
 	noise := make(map[string][]string)
 	for _, a := range candidates {
-		marks := contentOf(&a.entry, c.fresh.Key).marks(c.old.Key)
-		if !slices.ContainsFunc(marks, func(mark content) bool { return departed[mark] }) {
+		fingerprints := contentOf(&a.entry, c.fresh.Key).fingerprints(c.old.Key)
+		if !slices.ContainsFunc(fingerprints, func(fingerprint content) bool { return departed[fingerprint] }) {
 			dir := path.Dir(a.path)
 			noise[dir] = append(noise[dir], a.path)
 		}

@@ -43,7 +43,7 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 		return opensAnyway
 	}
 
-	neighbors := j.neighbors(j.watch.everywhere(ctx, j.now.Sources...))
+	neighbors := j.otherSources(j.watch.everywhere(ctx, j.now.Sources...))
 	l.markMoved(findElsewhere(ctx, j.now, neighbors, l.deleted()))
 	if j.alarming() && o.OnDisk != nil {
 		l.markMoved(j.findOnDisk(ctx, l.deleted(), append(neighbors, j.now)))
@@ -51,30 +51,30 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 	return j.alarming()
 }
 
-// copyOf describes a file by what a copy of it keeps, if the copy gets a new time. key is that of the original.
-func copyOf(c content, key Key) content { return content{Key: key, Size: c.Size, Name: c.Name} }
+// nameAndSize describes a file by what a copy of it keeps, if the copy gets a new time. key is that of the original.
+func nameAndSize(c content, key Key) content { return content{Key: key, Size: c.Size, Name: c.Name} }
 
 // findOnDisk returns the paths of those deleted files that were moved or copied to a place which no backup has seen
 // yet. present are the backups that lack their contents.
 //
-// It reads no content. A moved file is recognised by [content.marks], and a copy by its name and size. The search ends
-// after diskSearch, with what it has found until then.
+// It reads no content. A moved file is recognised by [content.fingerprints], and a copy by its name and size. The
+// search ends after diskSearch, with what it has found until then.
 func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Side) map[string]bool {
-	// byMarks finds moved files. copied has a key for each wanted copy, and its value becomes true when the copy is
+	// moves finds moved files. copied has a key for each wanted copy, and its value becomes true when the copy is
 	// seen.
 	var mu sync.Mutex
-	byMarks := newSearch(onDisk)
+	moves := newSearch(onDisk)
 	copied := make(map[content]bool)
 	keys := make(map[Key]bool)
 	written := make(map[content]int64) // the time of the original, in Unix seconds
 	for _, g := range deleted {
-		byMarks.want(g.content)
-		copied[copyOf(g.content, g.content.Key)] = false
-		written[copyOf(g.content, g.content.Key)] = g.content.Mtime.Sec
+		moves.want(g.content)
+		copied[nameAndSize(g.content, g.content.Key)] = false
+		written[nameAndSize(g.content, g.content.Key)] = g.content.Mtime.Sec
 		keys[g.content.Key] = true
 	}
 
-	different, err := otherFiles(ctx, present, copied)
+	different, err := lookalikes(ctx, present, copied)
 	if err != nil {
 		// If a present backup cannot be read, no file counts as a copy.
 		clear(copied)
@@ -88,9 +88,9 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 		j.watch.options.OnDisk(ctx, func(e *tree.Entry) {
 			mu.Lock()
 			defer mu.Unlock()
-			byMarks.see(e.Name, e)
+			moves.see(e.Name, e)
 			for key := range keys {
-				c := copyOf(contentOf(e, onDisk), key)
+				c := nameAndSize(contentOf(e, onDisk), key)
 				_, wanted := copied[c]
 
 				// With another key, only its age shows that a file is no copy.
@@ -107,24 +107,24 @@ func (j *Judgment) findOnDisk(ctx context.Context, deleted []*Gone, present []Si
 	defer mu.Unlock()
 	moved := make(map[string]bool)
 	for _, g := range deleted {
-		moved[g.Path] = g.content.Size > 0 && (copied[copyOf(g.content, g.content.Key)] || byMarks.has(g.content))
+		moved[g.Path] = g.content.Size > 0 && (copied[nameAndSize(g.content, g.content.Key)] || moves.has(g.content))
 	}
 	return moved
 }
 
-// fileVersion is a result of [copyOf], with the time of the file.
+// fileVersion is a result of [nameAndSize], with the time of the file.
 type fileVersion struct {
 	file  content
 	mtime tree.Time
 }
 
-// otherFiles returns the files in backups that look like one of the keys of copies. They are no copies: they have the
+// lookalikes returns the files in backups that look like one of the keys of copies. They are no copies: they have the
 // same key as the original, so their contents would have matched.
-func otherFiles(ctx context.Context, backups []Side, copies map[content]bool) (map[fileVersion]bool, error) {
+func lookalikes(ctx context.Context, backups []Side, copies map[content]bool) (map[fileVersion]bool, error) {
 	others := make(map[fileVersion]bool)
 	for _, b := range backups {
 		err := b.eachFile(ctx, "/", &b.Root, func(_ string, e *tree.Entry) {
-			c := copyOf(contentOf(e, onDisk), b.Key)
+			c := nameAndSize(contentOf(e, onDisk), b.Key)
 			if _, wanted := copies[c]; wanted {
 				others[fileVersion{file: c, mtime: e.Mtime}] = true
 			}

@@ -31,20 +31,20 @@ func contentOf(e *tree.Entry, key Key) content {
 	return c
 }
 
-// marks returns the parts of c by which a backup with the given key recognises the file. One of them is enough.
+// fingerprints returns the parts of c by which a backup with the given key recognises the file. One of them is enough.
 //
 // With another key, the ids are different. Then the file must look as if it was moved: that keeps its size and its
 // time, and also its inode or its name.
-func (c content) marks(key Key) []content {
+func (c content) fingerprints(key Key) []content {
 	if c.Key == key {
 		return []content{{Key: c.Key, Sum: c.Sum, Size: c.Size}}
 	}
 
-	marks := []content{{Size: c.Size, Mtime: c.Mtime, Name: c.Name}}
+	fingerprints := []content{{Size: c.Size, Mtime: c.Mtime, Name: c.Name}}
 	if c.Inode != 0 {
-		marks = append(marks, content{Size: c.Size, Mtime: c.Mtime, Inode: c.Inode})
+		fingerprints = append(fingerprints, content{Size: c.Size, Mtime: c.Mtime, Inode: c.Inode})
 	}
-	return marks
+	return fingerprints
 }
 
 // onDisk stands for the key of files that no backup has read.
@@ -54,7 +54,7 @@ const onDisk Key = 0
 type search struct {
 	key       Key                  // of the backup
 	otherKeys bool                 // some wanted contents have another key
-	found     map[content][]string // has a key for each wanted mark; the value lists paths that have it
+	found     map[content][]string // has a key for each wanted fingerprint; the value lists paths that have it
 }
 
 func newSearch(key Key) *search { return &search{key: key, found: make(map[content][]string)} }
@@ -62,8 +62,8 @@ func newSearch(key Key) *search { return &search{key: key, found: make(map[conte
 // want adds a content to look for. Call it before the search sees any file.
 func (s *search) want(c content) {
 	s.otherKeys = s.otherKeys || c.Key != s.key
-	for _, mark := range c.marks(s.key) {
-		s.found[mark] = nil
+	for _, fingerprint := range c.fingerprints(s.key) {
+		s.found[fingerprint] = nil
 	}
 }
 
@@ -75,27 +75,27 @@ func (s *search) lookIn(ctx context.Context, b Side) error {
 	return b.eachFile(ctx, "/", &b.Root, s.see)
 }
 
-// see examines one file, and records its path under each of its marks that is wanted.
+// see examines one file, and records its path under each of its fingerprints that is wanted.
 func (s *search) see(name string, e *tree.Entry) {
 	c := contentOf(e, s.key)
-	marks := c.marks(s.key)
+	fingerprints := c.fingerprints(s.key)
 	if s.otherKeys {
-		// All other keys give the same marks, so the inverted key stands for them.
-		marks = append(marks, c.marks(^s.key)...)
+		// All other keys give the same fingerprints, so the inverted key stands for them.
+		fingerprints = append(fingerprints, c.fingerprints(^s.key)...)
 	}
 
-	for _, mark := range marks {
+	for _, fingerprint := range fingerprints {
 		// Two paths are enough to tell whether there is another one than a given path.
-		if paths, wanted := s.found[mark]; wanted && len(paths) < 2 {
-			s.found[mark] = append(paths, name)
+		if paths, wanted := s.found[fingerprint]; wanted && len(paths) < 2 {
+			s.found[fingerprint] = append(paths, name)
 		}
 	}
 }
 
 // hasAt reports whether a wanted content is at a path that fits accepts.
 func (s *search) hasAt(c content, fits func(name string) bool) bool {
-	for _, mark := range c.marks(s.key) {
-		if slices.ContainsFunc(s.found[mark], fits) {
+	for _, fingerprint := range c.fingerprints(s.key) {
+		if slices.ContainsFunc(s.found[fingerprint], fits) {
 			return true
 		}
 	}

@@ -52,7 +52,7 @@ type Found struct {
 // absent file keeps the loss open.
 func (f Found) Resolved() bool {
 	serious := func(file File) bool { return file.Kind != Deleted }
-	return f.Complete && len(f.Lost) < few && !slices.ContainsFunc(f.Lost, serious)
+	return f.Complete && len(f.Lost) < minForLoss && !slices.ContainsFunc(f.Lost, serious)
 }
 
 // Dir returns the deepest directory that contains all lost files.
@@ -157,8 +157,8 @@ type finder struct {
 	comparisons []*comparison     // of each backup of the loss with the present one
 	failed      error
 
-	// takenVersions calls [finder.taken] at most once. Few losses need it.
-	takenVersions func() map[string]tree.Time
+	// lostVersions calls [finder.newestLostVersions] at most once. Few losses need it.
+	lostVersions func() map[string]tree.Time
 }
 
 // find collects the files of backups that q.Now has lost, each in its best version. backups are sorted, oldest first,
@@ -175,7 +175,7 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 		original: make(map[string]bool),
 		noise:    make(map[string]string),
 	}
-	f.takenVersions = sync.OnceValue(func() map[string]tree.Time { return f.taken(ctx, backups) })
+	f.lostVersions = sync.OnceValue(func() map[string]tree.Time { return f.newestLostVersions(ctx, backups) })
 
 	// backups[:end] belong to the loss.
 	end := len(backups)
@@ -192,7 +192,7 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 	// Later backups add no files, but they may have newer versions.
 	f.compareAll(ctx, backups[end-1:], f.directories(), func(g Gone, in Side) {
 		if f.files[g.Path] != nil && g.Kind != Edited {
-			f.improve(g, in)
+			f.keepBetterVersion(g, in)
 		}
 	})
 
@@ -201,16 +201,17 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 	return found, errors.Join(f.failed, err)
 }
 
-// taken returns the mtime of the newest sound version of each file that has been deleted, garbled or absent since the
-// first of the backups. The result is nil if the backup that reports the loss is not here, or if one cannot be read.
-func (f *finder) taken(ctx context.Context, backups []Side) map[string]tree.Time {
+// newestLostVersions returns the mtime of the newest sound version of each file that has been deleted, garbled or
+// absent since the first of the backups. The result is nil if the backup that reports the loss is not here, or if one
+// cannot be read.
+func (f *finder) newestLostVersions(ctx context.Context, backups []Side) map[string]tree.Time {
 	reports := func(b Side) bool { return b.Order().Equal(f.Loss.To) }
 	if f.Now.Order().After(f.Loss.To) && !slices.ContainsFunc(backups, reports) {
 		return nil
 	}
 
 	// Compare each backup with the next one, because a file may have come back before the present backup.
-	taken := make(map[string]tree.Time)
+	versions := make(map[string]tree.Time)
 	for i, next := range backups[1:] {
 		c := &comparison{old: backups[i], fresh: next, inherited: backups[i].History != next.History}
 		if c.run(ctx) != nil {
@@ -218,21 +219,21 @@ func (f *finder) taken(ctx context.Context, backups []Side) map[string]tree.Time
 		}
 
 		for _, g := range c.gone {
-			newest, known := taken[g.Path]
+			newest, known := versions[g.Path]
 			if g.Kind != Edited && f.isSound(g) && (!known || g.Mtime.Sec > newest.Sec) {
-				taken[g.Path] = g.Mtime
+				versions[g.Path] = g.Mtime
 			}
 		}
 	}
-	return taken
+	return versions
 }
 
-// olderThanTaken reports whether the loss may have taken a newer version of a file. The user may have restored the file
-// from a disk that lacks this version.
-func (f *finder) olderThanTaken(name string, mtime tree.Time) bool {
-	taken := f.takenVersions()
-	newest, wasTaken := taken[name]
-	return taken == nil || (wasTaken && Older(mtime, newest))
+// olderThanLostVersion reports whether the loss may have taken a newer version of a file. The user may have restored
+// the file from a disk that lacks this version.
+func (f *finder) olderThanLostVersion(name string, mtime tree.Time) bool {
+	versions := f.lostVersions()
+	newest, wasLost := versions[name]
+	return versions == nil || (wasLost && Older(mtime, newest))
 }
 
 // isSound reports whether the old version of a gone file is worth a restore. It is not if it is empty, or if it is
@@ -289,7 +290,7 @@ func (f *finder) compare(ctx context.Context, b Side, visits func(string) bool, 
 	}
 
 	// A new machine has compared its files only with the garbled ones, so it cannot know yet whether they are old.
-	c.tooOld = f.olderThanTaken
+	c.tooOld = f.olderThanLostVersion
 	if f.Loss.Garbled && b.History != f.Now.History {
 		c.tooOld = func(string, tree.Time) bool { return true }
 	}
@@ -340,12 +341,13 @@ func (f *finder) add(g Gone, in Side) {
 		f.files[g.Path] = &File{Gone: g, In: in}
 		return
 	}
-	f.improve(g, in)
+	f.keepBetterVersion(g, in)
 	file.escalate(g)
 }
 
-// improve replaces the version of a gone file if g is a better one: sound versions come first, and then newer ones.
-func (f *finder) improve(g Gone, in Side) {
+// keepBetterVersion replaces the version of a gone file if g is a better one: sound versions come first, and then newer
+// ones.
+func (f *finder) keepBetterVersion(g Gone, in Side) {
 	file := f.files[g.Path]
 
 	// Each backup needs a restore of its own, so an unchanged file stays with the backup in which it was found first.
@@ -389,7 +391,7 @@ func (f *finder) directories() func(string) bool {
 func (f *finder) result(ctx context.Context) (Found, error) {
 	var files []File
 	for _, name := range slices.Sorted(maps.Keys(f.files)) {
-		if file := f.files[name]; f.missed(file) {
+		if file := f.files[name]; f.isWanted(file) {
 			files = append(files, *file)
 		}
 	}
@@ -447,9 +449,9 @@ func (f *finder) classify(files []File, copies *search) (lost, along []File) {
 // scope returns the deepest directory above the file that is still there. Entries with the same scope went together.
 func (g *Gone) scope() string { return path.Dir(cmp.Or(g.vanished, g.Path)) }
 
-// missed reports whether the user may want a gone file back. She does not want noise that ransomware has written during
-// the loss, or a file that backups leave out now.
-func (f *finder) missed(file *File) bool {
+// isWanted reports whether the user may want a gone file back. She does not want noise that ransomware has written
+// during the loss, or a file that backups leave out now.
+func (f *finder) isWanted(file *File) bool {
 	byRansomware := f.Loss.Garbled && file.noise && file.Kind != Absent && !f.original[file.Path]
 	leftOut := file.missing && f.LeftOut != nil && f.LeftOut(file.Path)
 	return !byRansomware && !leftOut
@@ -505,7 +507,7 @@ func findElsewhere(ctx context.Context, source Side, others []Side, gone []*Gone
 
 		// A source around or inside this one has the same file until its next backup.
 		for _, g := range gone {
-			otherFile := func(name string) bool { return other.whole(name) != source.whole(g.Path) }
+			otherFile := func(name string) bool { return other.fullPath(name) != source.fullPath(g.Path) }
 			found[g.Path] = found[g.Path] || s.hasAt(g.content, otherFile)
 		}
 	}

@@ -54,7 +54,7 @@ func (j *Judgment) inherited(b Side) bool {
 // done, because damage in old backups must not stop new ones.
 func (j *Judgment) Judge(ctx context.Context) error {
 	s := j.now.Snapshot
-	if j.off() {
+	if j.disabled() {
 		return nil
 	}
 
@@ -75,18 +75,18 @@ func (j *Judgment) Judge(ctx context.Context) error {
 
 	// Decide from the list whether to set a pin, and whether the loss opens, stays or closes.
 	alarm := j.alarming() && j.confirmed(ctx)
-	j.pin(alarm)
+	j.setPin(alarm)
 	switch {
 	case j.watch.options.Accept && s.Incomplete:
 		// The complete snapshot of this run follows.
 	case j.watch.options.Accept:
 		j.state.List = nil
-		j.close()
+		j.closeLoss()
 	case alarm:
-		j.open()
-		j.count(ctx)
+		j.openLoss()
+		j.recountLoss(ctx)
 	case j.state.Loss.Open() && !s.Incomplete:
-		j.count(ctx)
+		j.recountLoss(ctx)
 	}
 	s.Loss = j.state.Loss
 	return ctx.Err()
@@ -109,8 +109,8 @@ func (j *Judgment) seen() time.Time {
 	return seen
 }
 
-// off reports whether the snapshot is not judged: the options say so, or it has only a single file.
-func (j *Judgment) off() bool { return j.watch.options.Off || j.now.Single }
+// disabled reports whether the snapshot is not judged: the options say so, or it has only a single file.
+func (j *Judgment) disabled() bool { return j.watch.options.Off || j.now.Single }
 
 // overtaken reports whether a backup to another target began later, and has been judged already.
 func (j *Judgment) overtaken() bool {
@@ -124,7 +124,7 @@ func (j *Judgment) overtaken() bool {
 func (j *Judgment) repeatLoss() {
 	s := j.now.Snapshot
 	if j.watch.options.Accept && !s.Incomplete && !j.state.Loss.To.After(s.Order()) {
-		j.close()
+		j.closeLoss()
 	}
 	if j.state.Loss.From.After(s.Order()) {
 		return
@@ -230,7 +230,7 @@ func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
 		return false
 	}
 
-	gone := slices.DeleteFunc(c.gone, func(g Gone) bool { return !j.counts(g, inherited) })
+	gone := slices.DeleteFunc(c.gone, func(g Gone) bool { return !j.belongsInList(g, inherited) })
 	j.state.List, err = j.state.List.update(ctx, c, gone)
 	if err != nil {
 		j.addTotals(old, inherited, err)
@@ -254,15 +254,15 @@ func (j *Judgment) addTotals(old Side, inherited bool, err error) {
 	}
 }
 
-// counts reports whether a gone file belongs in the list.
-func (j *Judgment) counts(g Gone, inherited bool) bool {
+// belongsInList reports whether a gone file belongs in the list.
+func (j *Judgment) belongsInList(g Gone, inherited bool) bool {
 	if inherited || g.Kind == Absent {
 		return g.Counted && g.Kind == Absent
 	}
 
 	// After ransomware, the user deletes its files.
 	last := j.state.Loss
-	cleansUp := last.Garbled && (last.Open() || j.now.Order().Sub(last.To) < garbledStays)
+	cleansUp := last.Garbled && (last.Open() || j.now.Order().Sub(last.To) < garbledWindow)
 	return g.Counted && !(g.noise && cleansUp)
 }
 
@@ -272,14 +272,14 @@ func (j *Judgment) tally() tally { return j.state.List.tally(j.now.Order()) }
 func (j *Judgment) ransomware() bool {
 	garbled := j.tally().garbled
 	last := j.state.Loss
-	return garbled >= few || (garbled > 0 && last.Open() && last.Garbled)
+	return garbled >= minForLoss || (garbled > 0 && last.Open() && last.Garbled)
 }
 
 // alarming reports whether the list is large enough for a loss. It is if half of the source or many personal files were
 // deleted, if any file is absent, or after ransomware. list.go has the limits.
 func (j *Judgment) alarming() bool {
 	t := j.tally()
-	half := t.deleted >= few && 2*t.deleted >= t.of
+	half := t.deleted >= minForLoss && 2*t.deleted >= t.filesBefore
 	personal := t.personal >= manyPersonal && !j.watch.options.Often
 	return half || personal || t.absent > 0 || j.ransomware()
 }
@@ -291,9 +291,9 @@ func (j *Judgment) involved() func(item) bool {
 	return func(i item) bool { return ransomware || i.recent(j.now.Order()) }
 }
 
-// pin sets the pin of the snapshot, if the list needs one. An alarm always needs one, and many gone files need one a
+// setPin sets the pin of the snapshot, if the list needs one. An alarm always needs one, and many gone files need one a
 // day. The pin begins at the earliest of the backups that last had an involved file.
-func (j *Judgment) pin(alarm bool) {
+func (j *Judgment) setPin(alarm bool) {
 	s := j.now.Snapshot
 	many := j.tally().recent >= manyGone && !j.watch.options.Often
 	pinnedToday := s.Order().Sub(j.state.Pinned) <= pinEvery
@@ -309,8 +309,8 @@ func (j *Judgment) pin(alarm bool) {
 	}
 }
 
-// open opens a loss, or widens the open one, and removes its files from the list. The snapshot has its pin already.
-func (j *Judgment) open() {
+// openLoss opens a loss, or widens the open one, and removes its files from the list. The snapshot has its pin already.
+func (j *Judgment) openLoss() {
 	s := j.now.Snapshot
 	t := j.tally()
 	ransomware := j.ransomware()
@@ -330,21 +330,22 @@ func (j *Judgment) open() {
 	loss.Absent = loss.Absent || t.absent > 0
 }
 
-// close closes the loss, if it is open.
-func (j *Judgment) close() {
+// closeLoss closes the loss, if it is open.
+func (j *Judgment) closeLoss() {
 	if j.state.Loss.Open() {
 		j.state.Loss.To = j.now.Order().UTC()
 		j.state.Loss.Files = 0
 	}
 }
 
-// count computes the files of the open loss, and closes it if they are back. If it cannot, the loss stays as it is.
-func (j *Judgment) count(ctx context.Context) {
+// recountLoss computes the files of the open loss, and closes it if they are back. If it cannot, the loss stays as it
+// is.
+func (j *Judgment) recountLoss(ctx context.Context) {
 	all := j.watch.everywhere(ctx, append([]string{j.now.Source}, j.now.Sources...)...)
 	q := Query{
 		Loss:        j.state.Loss,
 		Now:         j.now,
-		Elsewhere:   j.neighbors(all),
+		Elsewhere:   j.otherSources(all),
 		ListErr:     j.watch.publisher.ListErr,
 		LeftOut:     j.watch.options.LeftOut,
 		MountsMayGo: j.watch.options.MountsMayGo,
@@ -360,15 +361,15 @@ func (j *Judgment) count(ctx context.Context) {
 	case err != nil:
 		j.watch.repo.Log.Warn("the lost files cannot be counted", zap.String("source", j.now.Source), zap.Error(err))
 	case found.Resolved() && !mayBeAbsent:
-		j.close()
+		j.closeLoss()
 	case found.Complete && len(found.Lost) > 0:
 		j.state.Loss.Files = int64(len(found.Lost))
 		j.state.Dir = strings.ToValidUTF8(found.Dir(), "\uFFFD")
 	}
 }
 
-// neighbors returns the newest complete backup of each other source in all, which is sorted.
-func (j *Judgment) neighbors(all []Side) (present []Side) {
+// otherSources returns the newest complete backup of each other source in all, which is sorted.
+func (j *Judgment) otherSources(all []Side) (present []Side) {
 	for _, b := range slices.Backward(all) {
 		seen := slices.ContainsFunc(present, func(p Side) bool { return p.Source == b.Source })
 		if !b.Incomplete && !seen && b.Source != j.now.Source && !j.inherited(b) {
@@ -388,7 +389,7 @@ func (j *Judgment) Repeats(parent *snapshot.Snapshot) bool {
 //
 // It saves the state in the cache, and marks the inherited backups that were compared.
 func (j *Judgment) Commit(published bool) {
-	if j.off() {
+	if j.disabled() {
 		return
 	}
 

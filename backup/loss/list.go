@@ -12,18 +12,18 @@ import (
 
 // The limits. docs/RESTORE.md states them for users.
 const (
-	// few is the number of garbled files that open a loss. As many deleted files do so if they were half of the source,
-	// or are hidden.
-	few = 10
+	// minForLoss is the number of garbled files that open a loss. As many deleted files do so if they were half of the
+	// source, or are hidden.
+	minForLoss = 10
 
 	manyPersonal = 50  // deleted documents, photos, films and songs that open a loss
 	manyGone     = 100 // gone files of any kind that set a pin
 
-	day          = 24 * time.Hour
-	personalAge  = 7 * day   // a younger file may be a download, or a photo that was sorted out
-	pinEvery     = day       // manyGone sets at most one pin in this time
-	goneStays    = time.Hour // how long a file stays in the list
-	garbledStays = 30 * day
+	day           = 24 * time.Hour
+	personalAge   = 7 * day   // a younger file may be a download, or a photo that was sorted out
+	pinEvery      = day       // manyGone sets at most one pin in this time
+	goneWindow    = time.Hour // how long a file stays in the list
+	garbledWindow = 30 * day
 
 	mostEdited = 10 * manyGone // more edited files in the list would change nothing
 )
@@ -73,12 +73,12 @@ func newItem(g Gone, old, fresh Side) item {
 }
 
 // recent reports whether the file went in the last hour.
-func (i item) recent(now time.Time) bool { return now.Sub(i.Went) <= goneStays }
+func (i item) recent(now time.Time) bool { return now.Sub(i.Went) <= goneWindow }
 
 // expired reports whether the file has been in the list for long enough.
 func (i item) expired(now time.Time) bool {
 	if i.Kind == Garbled {
-		return now.Sub(i.Went) > garbledStays
+		return now.Sub(i.Went) > garbledWindow
 	}
 	return !i.recent(now)
 }
@@ -179,12 +179,12 @@ func (l list) markMoved(paths map[string]bool) {
 
 // tally is the sum of a list.
 type tally struct {
-	recent   int64 // files of any kind that went in the last hour
-	deleted  int64
-	personal int64 // of the deleted files
-	garbled  int64
-	absent   int64
-	of       int64 // the most files that the source had before a deletion
+	recent      int64 // files of any kind that went in the last hour
+	deleted     int64
+	personal    int64 // of the deleted files
+	garbled     int64
+	absent      int64
+	filesBefore int64 // the most files that the source had before a deletion
 }
 
 func (l list) tally(now time.Time) (t tally) {
@@ -200,7 +200,7 @@ func (l list) tally(now time.Time) (t tally) {
 			t.absent += i.Files
 		case Deleted:
 			t.deleted += i.Files
-			t.of = max(t.of, i.Of)
+			t.filesBefore = max(t.filesBefore, i.Of)
 			if i.Personal {
 				t.personal++
 			}

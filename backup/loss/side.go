@@ -97,8 +97,8 @@ func (s Side) eachFile(ctx context.Context, name string, e *tree.Entry, visit fu
 	return nil
 }
 
-// whole returns the path of a file on its machine, in the form of the name of a source, such as "~/Photos/a.jpg".
-func (s Side) whole(name string) string { return path.Join(s.Source, name) }
+// fullPath returns the path of a file on its machine, in the form of the name of a source, such as "~/Photos/a.jpg".
+func (s Side) fullPath(name string) string { return path.Join(s.Source, name) }
 
 func isDir(e *tree.Entry) bool { return e != nil && e.Type == tree.Dir && e.Flags&tree.Missing == 0 }
 

@@ -129,7 +129,7 @@ func (w *Watch) Begin(ctx context.Context, s *snapshot.Snapshot, cached func(chu
 	w.cached = cached
 	w.publisher.Stamp(s)
 	j := &Judgment{watch: w, now: Side{Snapshot: s, Key: KeyOf(w.repo.Store), Node: w.node}}
-	if j.off() {
+	if j.disabled() {
 		return j
 	}
 

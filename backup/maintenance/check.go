@@ -396,7 +396,7 @@ func (c *checker) dir(ctx context.Context, s *snapshot.Snapshot, path string, e 
 		c.prefetch(ctx, store.Leaves(branch))
 		return entries, branch, err
 	})
-	clean = c.parsed(s, path, e.Subtree, err)
+	clean = c.okOrBlame(s, path, e.Subtree, err)
 
 	// The walk continues after a damaged entry, to name all damaged paths.
 	c.prefetch(ctx, store.Subtrees(entries))
@@ -444,16 +444,16 @@ func (c *checker) file(ctx context.Context, s *snapshot.Snapshot, path string, e
 // content is like file, but examines all chunks, even if another version has them, too.
 func (c *checker) content(ctx context.Context, s *snapshot.Snapshot, path string, e *tree.Entry) (clean bool) {
 	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) { return c.fetch(ctx, s, path, id) })
-	clean = err == nil || c.parsed(s, path, e.Content[0], err)
+	clean = err == nil || c.okOrBlame(s, path, e.Content[0], err)
 	for _, id := range ids {
-		clean = c.readable(ctx, s, path, id) && clean
+		clean = c.readableOrBlame(ctx, s, path, id) && clean
 	}
 	return clean
 }
 
-// parsed reports whether err, from reading or decoding the chunk id, is nil. Otherwise, it passes the path to blame.
+// okOrBlame reports whether err, from reading or decoding the chunk id, is nil. Otherwise, it passes the path to blame.
 // ErrSkip means that fetch has already done so.
-func (c *checker) parsed(s *snapshot.Snapshot, path string, id chunk.ID, err error) bool {
+func (c *checker) okOrBlame(s *snapshot.Snapshot, path string, id chunk.ID, err error) bool {
 	if err != nil && !errors.Is(err, snapshot.ErrSkip) {
 		c.blame(s, path, id, err)
 	}
@@ -462,19 +462,19 @@ func (c *checker) parsed(s *snapshot.Snapshot, path string, id chunk.ID, err err
 
 // fetch reads a chunk from the backend. If it cannot, it passes the path to blame and returns ErrSkip.
 func (c *checker) fetch(ctx context.Context, s *snapshot.Snapshot, path string, id chunk.ID) ([]byte, error) {
-	if !c.readable(ctx, s, path, id) {
+	if !c.readableOrBlame(ctx, s, path, id) {
 		return nil, snapshot.ErrSkip
 	}
 	data, err := c.repo.chunkStore.Chunk(ctx, id, true)
-	if !c.parsed(s, path, id, err) {
+	if !c.okOrBlame(s, path, id, err) {
 		return nil, snapshot.ErrSkip
 	}
 	return data, nil
 }
 
-// readable reports whether a chunk is in a segment that is not known to be damaged. Otherwise, it passes the path to
-// blame.
-func (c *checker) readable(ctx context.Context, s *snapshot.Snapshot, path string, id chunk.ID) bool {
+// readableOrBlame reports whether a chunk is in a segment that is not known to be damaged. Otherwise, it passes the
+// path to blame.
+func (c *checker) readableOrBlame(ctx context.Context, s *snapshot.Snapshot, path string, id chunk.ID) bool {
 	err := report.ErrNotExist
 	for _, loc := range c.table.All(id) {
 		key := segmentKey{pack: loc.Pack, segment: loc.Segment}

@@ -53,7 +53,7 @@ func (p *pruner) mergeTombstones(ctx context.Context) error {
 		}
 	}
 
-	if len(merged) < p.many {
+	if len(merged) < p.minToMerge {
 		return nil
 	}
 	return p.repo.catalog.WriteTombstone(ctx, names, merged)
@@ -91,7 +91,7 @@ func (p *pruner) chooseIndexes() []pack.Name {
 		}
 	}
 
-	if len(outdated)+len(small) < p.many {
+	if len(outdated)+len(small) < p.minToMerge {
 		return outdated
 	}
 	return append(outdated, small...)

@@ -27,9 +27,9 @@ type PruneOptions struct {
 }
 
 const (
-	maxUnused = 0.2 // maximum unneeded part of a pack; a prune replaces packs with more
-	smallMany = 10  // see pruner.many
-	maxPasses = 20  // on a full disk, each pass of a prune makes space for the copies of the next one
+	maxUnused         = 0.2 // maximum unneeded part of a pack; a prune replaces packs with more
+	defaultMinToMerge = 10  // see pruner.minToMerge
+	maxPasses         = 20  // on a full disk, each pass of a prune makes space for the copies of the next one
 )
 
 // ErrListsLate means that a prune cannot delete at once, because the backend may list new backups late.
@@ -113,11 +113,11 @@ func (m *Maintainer) runPasses(ctx context.Context, now bool, result *PruneRepor
 // "stuck" if a needed chunk is lost, or could not be copied. Then it deletes nothing that may contain this chunk.
 type pruner struct {
 	*survey
-	wait   time.Duration
-	clock  func() time.Time
-	now    time.Time // when the tombstones had been read
-	many   int       // merge small packs, index objects or tombstones only if there are this many
-	result *PruneReport
+	wait       time.Duration
+	clock      func() time.Time
+	now        time.Time // when the tombstones had been read
+	minToMerge int       // merge small packs, index objects or tombstones only if there are this many
+	result     *PruneReport
 
 	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
 	due        []pack.Name                       // packs and snapshots that this pass may delete, sorted
@@ -147,12 +147,12 @@ func (s slots) add(l table.Loc) { s[l.Slot/64] |= 1 << (l.Slot % 64) }
 // newPass returns a pass that carries out the tombstones that are older than wait. It adds its numbers to result.
 func (m *Maintainer) newPass(wait time.Duration, result *PruneReport) *pruner {
 	return &pruner{
-		survey: m.newSurvey(m.chunkStore.ReadIndex),
-		wait:   wait,
-		clock:  time.Now,
-		many:   smallMany,
-		result: result,
-		held:   make(map[pack.Name]bool),
+		survey:     m.newSurvey(m.chunkStore.ReadIndex),
+		wait:       wait,
+		clock:      time.Now,
+		minToMerge: defaultMinToMerge,
+		result:     result,
+		held:       make(map[pack.Name]bool),
 	}
 }
 
@@ -353,7 +353,7 @@ func (p *pruner) delete(ctx context.Context) error {
 	}
 
 	if !p.stuck {
-		objects = append(objects, p.merged()...)
+		objects = append(objects, p.takeMerged()...)
 	}
 	return upstream.DeleteAll(ctx, p.repo.chunkStore.Backend(), objects)
 }
@@ -369,9 +369,9 @@ func (p *pruner) mayDeletePack(name pack.Name) bool {
 	return contentKnown || !p.stuck
 }
 
-// merged returns the tombstones and index objects that were merged into newer ones, if the newer ones are old enough.
-// The caller deletes them, so merged also drops them from p.tombstones and p.indexes.
-func (p *pruner) merged() (names []string) {
+// takeMerged returns the tombstones and index objects that were merged into newer ones, if the newer ones are old
+// enough. The caller deletes them, so takeMerged also drops them from p.tombstones and p.indexes.
+func (p *pruner) takeMerged() (names []string) {
 	for _, x := range p.tombstones {
 		for _, n := range x.Replaces {
 			if p.tombstones[n] != nil && p.isOld(x.Written) {
@@ -468,7 +468,7 @@ func (p *pruner) choose() map[pack.Name]bool {
 		}
 	}
 
-	if len(small) >= p.many {
+	if len(small) >= p.minToMerge {
 		maps.Copy(chosen, small)
 	}
 	return chosen

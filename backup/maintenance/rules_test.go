@@ -173,7 +173,7 @@ func keepTombstones(s *scene, rule bool) bool {
 	early, late := y.pass(), z.pass()
 	y.steps(early, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue)
 	w.before("get "+store.TombstoneDir, func() {
-		early.many = 1
+		early.minToMerge = 1
 		y.steps(early, (*pruner).delete, (*pruner).mergeTombstones)
 		z.steps(late, (*pruner).readTombstones, (*pruner).readSnapshots, (*pruner).readIndex, (*pruner).markUsed, (*pruner).rescue)
 		late.stuck = late.stuck && rule

@@ -77,7 +77,7 @@ func TestCheckDuringPrune(t *testing.T) {
 // A check continues if a prune deletes index objects after the check has read them once.
 func TestCheckDuringMerge(t *testing.T) {
 	s := newScene(t)
-	for i := range smallMany {
+	for i := range defaultMinToMerge {
 		s.machine().save(i)
 	}
 	other := s.machine()
@@ -139,9 +139,9 @@ func TestRestoreDuringPrunes(t *testing.T) {
 	_, err := m.Store.Dir(t.Context(), saved.Root.Subtree) // so that the restore only requests files
 	must(t, err)
 	m.before("get packs/", func() {
-		for i := range 3 * smallMany { // so that prunes merge packs and index objects
+		for i := range 3 * defaultMinToMerge { // so that prunes merge packs and index objects
 			s.machine().save(100 + i)
-			if (i+1)%smallMany == 0 {
+			if (i+1)%defaultMinToMerge == 0 {
 				s.machine().prunes()
 			}
 		}
@@ -203,7 +203,7 @@ func TestPruneKeepsTinyChunks(t *testing.T) {
 	var p *pruner
 	for range 2 {
 		p = m.pass()
-		p.many = 2
+		p.minToMerge = 2
 		must(t, p.run(t.Context()))
 	}
 	if p.result.Marked > 0 || p.result.Kept < 2 {

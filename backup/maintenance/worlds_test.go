@@ -343,7 +343,7 @@ func (m *worldMachine) prune(ctx context.Context) {
 		return m.w.clock
 	}
 	if m.w.kind.merge {
-		p.many = 2
+		p.minToMerge = 2
 	}
 	if !m.w.kind.careless {
 		p.run(ctx)

@@ -94,7 +94,7 @@ func (d *Dir) Close() error {
 func (d *Dir) acquire() (handle, error) {
 	d.pool.mu.Lock()
 	defer d.pool.mu.Unlock()
-	return d.use()
+	return d.acquireLocked()
 }
 
 func (d *Dir) release() {
@@ -103,14 +103,14 @@ func (d *Dir) release() {
 	d.pool.mu.Unlock()
 }
 
-// use returns the handle of d, and counts one more user. If d is closed, use opens it, and its closed parents, too. The
-// caller has locked the pool.
-func (d *Dir) use() (handle, error) {
+// acquireLocked returns the handle of d, and counts one more user. If d is closed, acquireLocked opens it, and its
+// closed parents, too. The caller has locked the pool.
+func (d *Dir) acquireLocked() (handle, error) {
 	if d.fd == closed {
 		if d.parent == nil {
 			return closed, ErrMoved
 		}
-		up, err := d.parent.use()
+		up, err := d.parent.acquireLocked()
 		if err != nil {
 			return closed, err
 		}
@@ -130,7 +130,7 @@ func (d *Dir) openIn(parent handle) error {
 	wasOpen := d.ino != 0
 	fd, err := openDir(parent, d.name)
 	if err != nil && wasOpen {
-		return fmt.Errorf("%w: %w", ErrMoved, noName{err})
+		return fmt.Errorf("%w: %w", ErrMoved, opaqueError{err})
 	}
 	if err != nil {
 		return err
@@ -155,11 +155,11 @@ func (d *Dir) openIn(parent handle) error {
 	return nil
 }
 
-// noName is an error for which errors.Is does not report fs.ErrNotExist. If a directory was moved, the caller must not
-// conclude that its files were deleted.
-type noName struct{ err error }
+// opaqueError is an error for which errors.Is does not report fs.ErrNotExist. If a directory was moved, the caller must
+// not conclude that its files were deleted.
+type opaqueError struct{ err error }
 
-func (e noName) Error() string { return e.err.Error() }
+func (e opaqueError) Error() string { return e.err.Error() }
 
 // add adds an open directory. If too many directories are open, it closes one that was not used recently.
 func (p *pool) add(d *Dir) {

@@ -59,7 +59,7 @@ func (d *Dir) Names() ([]string, error) {
 	var names []string
 	for range maxLists {
 		var changed bool
-		changed, err = listWatching(fd, buf[:], &names)
+		changed, err = listAndDetectChange(fd, buf[:], &names)
 		if err != nil {
 			return nil, fmt.Errorf("reading a directory: %w", err)
 		}
@@ -75,8 +75,8 @@ func (d *Dir) Names() ([]string, error) {
 	return slices.Compact(names), err
 }
 
-// listWatching is like list, and reports whether the directory has changed meanwhile.
-func listWatching(fd int, buf []byte, names *[]string) (changed bool, err error) {
+// listAndDetectChange is like list, and reports whether the directory has changed meanwhile.
+func listAndDetectChange(fd int, buf []byte, names *[]string) (changed bool, err error) {
 	var before, after unix.Stat_t
 	if err := unix.Fstat(fd, &before); err != nil {
 		return false, err

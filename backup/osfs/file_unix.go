@@ -73,7 +73,7 @@ func (f *File) Read(b []byte) (n int, err error) {
 		return 0, nil
 	}
 
-	noticeMapped(f.fd, len(b))
+	startWriteback(f.fd, len(b))
 	n, err = retryInt(func() (int, error) { return unix.Read(f.fd, b) })
 	if err != nil {
 		return 0, fmt.Errorf("reading: %w", err)

@@ -19,7 +19,7 @@ const (
 // pull request 68, openzfs issue 15526).
 func knowsHoles(int) bool { return false }
 
-func noticeMapped(int, int) {}
+func startWriteback(int, int) {}
 
 // mountRoot returns false. mountPoint compares device numbers, which is enough here.
 func mountRoot(int, string) bool { return false }

@@ -107,10 +107,10 @@ func knowsHoles(fd int) bool {
 	return unix.Fstatfs(fd, &st) == nil && st.Type != zfs
 }
 
-// noticeMapped prepares the next n bytes of a file for reading. Programs can change a file in memory (mmap). After such
-// a change, the kernel does not update the time of the file again until it writes the page to the disk. So noticeMapped
-// starts to write these bytes. Otherwise, the next backup could miss later changes.
-func noticeMapped(fd, n int) {
+// startWriteback prepares the next n bytes of a file for reading. Programs can change a file in memory (mmap). After
+// such a change, the kernel does not update the time of the file again until it writes the page to the disk. So
+// startWriteback starts to write these bytes. Otherwise, the next backup could miss later changes.
+func startWriteback(fd, n int) {
 	if at, err := unix.Seek(fd, 0, io.SeekCurrent); err == nil {
 		// Some file systems cannot do this.
 		_ = unix.SyncFileRange(fd, at, int64(n), unix.SYNC_FILE_RANGE_WRITE)
@@ -122,8 +122,8 @@ func noticeMapped(fd, n int) {
 const overflowID = 65534
 
 var (
-	hiddenUsers  = sync.OnceValue(func() bool { return !mapped("/proc/self/uid_map") })
-	hiddenGroups = sync.OnceValue(func() bool { return !mapped("/proc/self/gid_map") })
+	hiddenUsers  = sync.OnceValue(func() bool { return !mapsOverflowID("/proc/self/uid_map") })
+	hiddenGroups = sync.OnceValue(func() bool { return !mapsOverflowID("/proc/self/gid_map") })
 )
 
 // visibleUser returns id, or [UnknownID] if id only stands for an owner that the namespace hides.
@@ -141,8 +141,9 @@ func visibleGroup(id uint32) uint32 {
 	return id
 }
 
-// mapped reports whether overflowID is a real user or group in this namespace. file is a map as in user_namespaces(7).
-func mapped(file string) bool {
+// mapsOverflowID reports whether overflowID is a real user or group in this namespace. file is a map as in
+// user_namespaces(7).
+func mapsOverflowID(file string) bool {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		// The kernel has no user namespaces.

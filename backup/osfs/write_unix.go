@@ -117,7 +117,7 @@ func (d *Dir) OwnsNew() bool {
 
 	err := d.with(func(fd int) error {
 		// This fails if the file system has no ACLs.
-		xattrs, _ = grow(func(b []byte) (int, error) { return listXattrs(fd, b) })
+		xattrs, _ = readSized(func(b []byte) (int, error) { return listXattrs(fd, b) })
 		return unix.Fstat(fd, &st)
 	})
 	return err == nil && st.Uid == uid && st.Gid == gid && !strings.Contains(string(xattrs), aclPrefix)
@@ -187,11 +187,11 @@ func apply(fd int, e *tree.Entry, isNew bool) error {
 	}
 
 	// The owner can only set attributes of a file that he may write.
-	first := mode
+	writableMode := mode
 	if len(e.Xattrs) > 0 {
-		first |= unix.S_IWUSR
+		writableMode |= unix.S_IWUSR
 	}
-	err := unix.Fchmod(fd, first)
+	err := unix.Fchmod(fd, writableMode)
 
 	// "user" comes before "system", because an ACL can make the file read-only.
 	for _, x := range slices.Backward(e.Xattrs) {
@@ -199,7 +199,7 @@ func apply(fd int, e *tree.Entry, isNew bool) error {
 			errs = append(errs, fmt.Errorf("setting extended attribute %s: %w", x.Name, err))
 		}
 	}
-	if err == nil && first != mode {
+	if err == nil && writableMode != mode {
 		err = unix.Fchmod(fd, mode)
 	}
 	if err != nil {
@@ -263,7 +263,7 @@ func removeXattrs(fd int, e *tree.Entry) error {
 // from its directory, which would give other users access.
 func extraXattrs(e *tree.Entry, list func([]byte) (int, error)) []string {
 	// After an error, there are none.
-	names, _ := grow(list)
+	names, _ := readSized(list)
 	return slices.DeleteFunc(xattrNames(names), func(name string) bool {
 		removable := strings.HasPrefix(name, "user.") || strings.HasPrefix(name, aclPrefix)
 		return !removable || slices.ContainsFunc(e.Xattrs, func(x tree.Xattr) bool { return x.Name == name })

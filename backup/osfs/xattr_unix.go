@@ -23,7 +23,7 @@ func xattrs(fd int) ([]tree.Xattr, error) {
 // readXattrs returns the extended attributes of a file, sorted by name. list and get are listxattr(2) and getxattr(2)
 // for this file.
 func readXattrs(list func([]byte) (int, error), get func(string, []byte) (int, error)) ([]tree.Xattr, error) {
-	names, err := grow(list)
+	names, err := readSized(list)
 	if absent(err) || (err == nil && len(names) == 0) {
 		return nil, nil
 	}
@@ -33,7 +33,7 @@ func readXattrs(list func([]byte) (int, error), get func(string, []byte) (int, e
 
 	var out []tree.Xattr
 	for _, name := range xattrNames(names) {
-		value, err := grow(func(b []byte) (int, error) { return get(name, b) })
+		value, err := readSized(func(b []byte) (int, error) { return get(name, b) })
 		if absent(err) {
 			// It was removed since, or is hidden from this user.
 			continue
@@ -48,8 +48,9 @@ func readXattrs(list func([]byte) (int, error), get func(string, []byte) (int, e
 	return out, nil
 }
 
-// grow asks call for the size of the result, then for the result. If the result has grown meanwhile, it asks again.
-func grow(call func([]byte) (int, error)) ([]byte, error) {
+// readSized asks call for the size of the result, then for the result. If the result has grown meanwhile, it asks
+// again.
+func readSized(call func([]byte) (int, error)) ([]byte, error) {
 	for {
 		n, err := call(nil)
 		if err != nil || n == 0 {

@@ -33,11 +33,11 @@ func (r *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 		switch {
 		case saved[naming.Key(name)] || isReplacedDir:
 			// It stays.
-		case isLog && saved[naming.Key(db)] && d.regular(name).Type != 0 && d.hasDatabase(db):
+		case isLog && saved[naming.Key(db)] && d.statRegular(name).Type != 0 && d.hasDatabase(db):
 			// It moves with its database, or stays.
 		case isTemp(name):
 			// It is an incomplete file of a restore that was killed.
-			r.touch(d)
+			r.prepareChange(d)
 			err = errors.Join(err, d.Remove(name))
 		default:
 			r.clear(d, name)
@@ -89,7 +89,7 @@ func (r *restorer) clearInside(d *outDir, name string) (err error) {
 	}
 
 	// finishDirs restores the mode of each directory in the list.
-	r.enter(sub, &old)
+	r.noteExistingDir(sub, &old)
 	r.dirs = append(r.dirs, sub)
 
 	names, err := sub.Names()

@@ -14,21 +14,21 @@ import (
 	"coffer/backup/tree"
 )
 
-// outDir is a directory at or below the target.
+// outDir is a directory at or below the destination.
 type outDir struct {
 	*osfs.Dir
-	parent   *outDir
-	name     string
-	path     string                     // for messages
-	rel      string                     // path in the snapshot
-	entry    *tree.Entry                // attributes to set at the end; nil for a directory that existed
-	fresh    bool                       // made by this restore
-	before   atomic.Pointer[tree.Entry] // attributes of an existing directory; nil once they are recorded for Undo
-	touched  sync.Once
-	oldMode  uint32       // original mode, while the owner temporarily has more rights; otherwise 0
-	ours     bool         // new files get the owner and group of this process
-	mounted  bool         // something is mounted here
-	replaced *replacedDir // receives the files that are replaced in this directory
+	parent       *outDir
+	name         string
+	path         string                     // for messages
+	rel          string                     // path in the snapshot
+	entry        *tree.Entry                // attributes to set at the end; nil for a directory that existed
+	fresh        bool                       // made by this restore
+	before       atomic.Pointer[tree.Entry] // attributes of an existing directory; nil once they are recorded for Undo
+	touched      sync.Once
+	oldMode      uint32       // original mode, while the owner temporarily has more rights; otherwise 0
+	ownsNewFiles bool         // new files get the owner and group of this process
+	mounted      bool         // something is mounted here
+	replaced     *replacedDir // receives the files that are replaced in this directory
 }
 
 // relPathOf returns the path of name, relative to the folder into which the files are restored.
@@ -39,7 +39,7 @@ func (d *outDir) relPathOf(name string) string {
 	return name
 }
 
-// relPath returns the path of the directory relative to the target; "" for the target.
+// relPath returns the path of the directory relative to the destination; "" for the destination.
 func (d *outDir) relPath() string {
 	if d.parent == nil {
 		return ""
@@ -70,7 +70,7 @@ func (r *restorer) makeDir(up *outDir, e *tree.Entry, rel string, keepAttributes
 		d.replaced = &replacedDir{top: d}
 	}
 	if keepAttributes {
-		r.passThrough(d)
+		r.keepExistingAttributes(d)
 	}
 
 	r.dirs = append(r.dirs, d)
@@ -103,14 +103,14 @@ func (r *restorer) openDir(up, d *outDir) error {
 	if err != nil {
 		return err
 	}
-	r.enter(d, &old)
+	r.noteExistingDir(d, &old)
 	return nil
 }
 
 // createDir creates and opens d, whose name in up is free.
 func (r *restorer) createDir(up, d *outDir) (err error) {
 	d.fresh = true
-	r.touch(up)
+	r.prepareChange(up)
 	r.undo.add(up.relPathOf(d.name), step{Type: tree.Dir})
 	if err := up.Mkdir(d.name); err != nil {
 		return err
@@ -120,24 +120,24 @@ func (r *restorer) createDir(up, d *outDir) (err error) {
 	if err != nil {
 		return err
 	}
-	d.ours = d.OwnsNew()
+	d.ownsNewFiles = d.OwnsNew()
 	return nil
 }
 
-// enter remembers the attributes of an existing directory for Undo.
-func (r *restorer) enter(d *outDir, old *tree.Entry) {
+// noteExistingDir remembers the attributes of an existing directory for Undo.
+func (r *restorer) noteExistingDir(d *outDir, old *tree.Entry) {
 	if r.undo != nil && d.Details("", old) == nil {
 		d.before.Store(old)
 	}
 
 	// Without these rights, even its owner cannot see the files.
 	if old.Mode&0o500 != 0o500 {
-		r.touch(d)
+		r.prepareChange(d)
 	}
 }
 
-// touch makes a directory writable before it changes for the first time, and records its attributes.
-func (r *restorer) touch(d *outDir) {
+// prepareChange makes a directory writable before it changes for the first time, and records its attributes.
+func (r *restorer) prepareChange(d *outDir) {
 	d.touched.Do(func() {
 		r.recordAttributes(d)
 		if !d.fresh {
@@ -149,7 +149,7 @@ func (r *restorer) touch(d *outDir) {
 // recordAttributes records the attributes that a directory had, once.
 func (r *restorer) recordAttributes(d *outDir) {
 	if before := d.before.Swap(nil); before != nil {
-		r.undo.changed(d.relPath(), before, before)
+		r.undo.addAttributeChange(d.relPath(), before, before)
 	}
 }
 
@@ -165,7 +165,7 @@ func (r *restorer) applyDirAttributes(d *outDir) {
 	// Apply sets the final mode, so the old one must not come back.
 	d.oldMode = 0
 	if err := d.Apply("", d.entry); err != nil {
-		r.notApplied(d.path, d.entry, err)
+		r.reportNotApplied(d.path, d.entry, err)
 	}
 
 	// The directory is new, or its old attributes are recorded already or not needed.
@@ -203,13 +203,13 @@ func (r *restorer) restoreMode(d *outDir) {
 	d.oldMode = 0
 }
 
-// passThrough handles a directory above the restored files. An existing directory keeps its attributes. A new directory
-// has the mode unfinishedTarget until the restore ends. If this restore is killed, the next one recognises the
-// directory by this mode.
-func (r *restorer) passThrough(d *outDir) {
+// keepExistingAttributes handles a directory above the restored files. An existing directory keeps its attributes. A
+// new directory has the mode unfinishedDirMode until the restore ends. If this restore is killed, the next one
+// recognises the directory by this mode.
+func (r *restorer) keepExistingAttributes(d *outDir) {
 	if d.fresh {
 		// Some file systems have no modes.
-		_ = d.Chmod(unfinishedTarget)
+		_ = d.Chmod(unfinishedDirMode)
 	} else if !d.unfinished() {
 		d.entry = nil
 	}
@@ -218,7 +218,7 @@ func (r *restorer) passThrough(d *outDir) {
 // unfinished reports whether a restore of this user has created the directory, and did not end.
 func (d *outDir) unfinished() bool {
 	var e tree.Entry
-	return d.Stat("", &e) == nil && e.Mode == unfinishedTarget && d.Mine()
+	return d.Stat("", &e) == nil && e.Mode == unfinishedDirMode && d.Mine()
 }
 
 // decision says what to do with an entry, and with an existing file of the same name.
@@ -296,12 +296,12 @@ func (r *restorer) mayStay(old *tree.Entry, attributesMatch bool) bool {
 // applyFileAttributes sets the attributes of an existing file to those in the snapshot.
 func (r *restorer) applyFileAttributes(d *outDir, e, old *tree.Entry) {
 	if err := d.Apply(e.Name, e); err != nil {
-		r.notApplied(tree.Join(d.path, e.Name), e, err)
+		r.reportNotApplied(tree.Join(d.path, e.Name), e, err)
 	}
 
 	var now tree.Entry
 	if d.Stat(e.Name, &now) == nil && d.Details(e.Name, &now) == nil && !sameAttributes(old, &now) {
-		r.undo.changed(d.relPathOf(e.Name), old, &now)
+		r.undo.addAttributeChange(d.relPathOf(e.Name), old, &now)
 	}
 }
 
@@ -345,7 +345,7 @@ func (r *restorer) makeSpecial(d *outDir, e *tree.Entry) {
 			return fmt.Errorf("making it: %w", err)
 		}
 		if err := d.Apply(name, e); err != nil {
-			r.notApplied(path, e, err)
+			r.reportNotApplied(path, e, err)
 		}
 		return nil
 	}
@@ -358,6 +358,6 @@ func (r *restorer) makeSpecial(d *outDir, e *tree.Entry) {
 
 	// Copy the entry, so that the whole list of entries need not stay in memory.
 	if decision.write || decision.same {
-		r.noteFirst(&outFile{restorer: r, dir: d, entry: new(*e)})
+		r.noteLinkTarget(&outFile{restorer: r, dir: d, entry: new(*e)})
 	}
 }

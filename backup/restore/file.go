@@ -110,8 +110,8 @@ func (f *outFile) complete(file *osfs.File) {
 			return
 		}
 	}
-	if err := file.Apply(f.entry, f.dir.ours); err != nil {
-		f.restorer.notApplied(tree.Join(f.dir.path, f.entry.Name), f.entry, err)
+	if err := file.Apply(f.entry, f.dir.ownsNewFiles); err != nil {
+		f.restorer.reportNotApplied(tree.Join(f.dir.path, f.entry.Name), f.entry, err)
 	}
 	if f.restorer.options.SyncEach {
 		if err := file.Sync(); err != nil {
@@ -122,7 +122,7 @@ func (f *outFile) complete(file *osfs.File) {
 
 	// If the file has no name any more, another restore has removed it.
 	if file.Inode() == 0 {
-		f.giveUp(errTwice)
+		f.giveUp(errConcurrentRestore)
 		return
 	}
 	if f.inDatabase {
@@ -135,8 +135,8 @@ func (f *outFile) complete(file *osfs.File) {
 	f.restorer.doneFiles.Add(1)
 }
 
-// errTwice means that another restore writes the same file. Both give up.
-var errTwice = errors.New("another restore writes the same file")
+// errConcurrentRestore means that another restore writes the same file. Both give up.
+var errConcurrentRestore = errors.New("another restore writes the same file")
 
 // maxOpenFiles is the number of incomplete files that are open.
 const maxOpenFiles = 200
@@ -178,14 +178,14 @@ func (f *outFile) open() (*osfs.File, error) {
 	}
 	if file.Inode() != f.inode {
 		file.Close()
-		return nil, errTwice
+		return nil, errConcurrentRestore
 	}
 	return file, nil
 }
 
 // create creates the empty file under the name temp.
 func (f *outFile) create(temp string) (*osfs.File, error) {
-	f.restorer.touch(f.dir)
+	f.restorer.prepareChange(f.dir)
 	file, err := f.dir.Create(temp)
 	if errors.Is(err, fs.ErrExist) {
 		// A restore that was killed has left this file.

@@ -21,8 +21,8 @@ type hardLink struct {
 	replaces fileVersion // the existing file when the link was planned
 }
 
-// noteFirst remembers f, so that other names of the same file become links to it.
-func (r *restorer) noteFirst(f *outFile) {
+// noteLinkTarget remembers f, so that other names of the same file become links to it.
+func (r *restorer) noteLinkTarget(f *outFile) {
 	if f.entry.Flags&tree.Linked != 0 {
 		r.firstLinks[linkKey{f.entry.Device, f.entry.Inode}] = f
 	}
@@ -43,8 +43,8 @@ func (r *restorer) linkOf(e *tree.Entry) *outFile {
 	return f
 }
 
-// planLink plans a hard link to f for e, which is another name of the same file. If the target has a file with the name
-// of e, this file stays until f is complete.
+// planLink plans a hard link to f for e, which is another name of the same file. If the destination has a file with the
+// name of e, this file stays until f is complete.
 func (r *restorer) planLink(f *outFile, d *outDir, e *tree.Entry) {
 	var old tree.Entry
 	if !d.fresh && d.Stat(e.Name, &old) == nil && r.isOwn(&old) {

@@ -96,9 +96,9 @@ func (m *idMap) find(id uint32) uint32 {
 	return here
 }
 
-// notApplied records why a file lacks attributes of e. Another owner is no warning for each file, because a user who is
-// not root gets it for all files of an account that she no longer has.
-func (r *restorer) notApplied(path string, e *tree.Entry, err error) {
+// reportNotApplied records why a file lacks attributes of e. Another owner is no warning for each file, because a user
+// who is not root gets it for all files of an account that she no longer has.
+func (r *restorer) reportNotApplied(path string, e *tree.Entry, err error) {
 	causes := []error{err}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		causes = joined.Unwrap()
@@ -108,8 +108,8 @@ func (r *restorer) notApplied(path string, e *tree.Entry, err error) {
 	for _, cause := range causes {
 		var now *osfs.OwnerError
 		if errors.As(cause, &now) {
-			r.owners.users.refused(e.UID, now.UID)
-			r.owners.groups.refused(e.GID, now.GID)
+			r.owners.users.noteRefused(e.UID, now.UID)
+			r.owners.groups.noteRefused(e.GID, now.GID)
 		} else {
 			others = append(others, cause)
 		}
@@ -119,8 +119,8 @@ func (r *restorer) notApplied(path string, e *tree.Entry, err error) {
 	}
 }
 
-// refused records that a file should have the owner wanted, and has the owner got. It is safe for concurrent use.
-func (m *idMap) refused(wanted, got uint32) {
+// noteRefused records that a file should have the owner wanted, and has the owner got. It is safe for concurrent use.
+func (m *idMap) noteRefused(wanted, got uint32) {
 	if wanted == got {
 		return
 	}

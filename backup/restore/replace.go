@@ -36,7 +36,7 @@ type replacedDir struct {
 // keptDir is an open directory at or below Replaced/TIME, which keeps replaced files.
 type keptDir struct {
 	*osfs.Dir
-	path string // below the target
+	path string // below the destination
 }
 
 // open returns the folder for files that are replaced in d.
@@ -75,7 +75,7 @@ func (rd *replacedDir) find(r *restorer, d *outDir) (keptDir, error) {
 
 // make creates the folder Replaced/TIME. If this name is taken, it appends a number.
 func (rd *replacedDir) make(r *restorer) (k keptDir, err error) {
-	r.touch(rd.top)
+	r.prepareChange(rd.top)
 	if errors.Is(rd.top.Stat(Replaced, new(tree.Entry)), fs.ErrNotExist) {
 		r.undo.add(rd.top.relPathOf(Replaced), step{Type: tree.Dir})
 	}
@@ -139,7 +139,7 @@ func (r *restorer) prepareMove(d *outDir, old *tree.Entry, s step) (keptDir, err
 		return kept, err
 	}
 
-	r.touch(d)
+	r.prepareChange(d)
 	s.Kept = []byte(kept.path + "/" + old.Name)
 	s.Old = old.Inode
 	r.undo.add(d.relPathOf(old.Name), s)
@@ -267,7 +267,7 @@ func isTemp(name string) bool { return strings.HasPrefix(name, tempPrefix) }
 // create calls makeAs to create a file under a temporary name, and then renames the file to name. For replaces, see
 // [restorer.install].
 func (r *restorer) create(d *outDir, name string, replaces fileVersion, makeAs func(name string) error) (err error) {
-	r.touch(d)
+	r.prepareChange(d)
 	temp := tempName(name)
 	defer func() {
 		if err != nil {

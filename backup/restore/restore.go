@@ -1,10 +1,10 @@
-// Package restore writes files of a snapshot into a directory.
+// Package restore writes files of a snapshot into a directory, the destination.
 //
 // A restore creates directories and plans files in batches. For each batch, it reads the packs that contain the chunks,
 // verifies the chunks, and writes them to the files. Then it creates hard links. Last, it sets the times of
 // directories.
 //
-// A restore accesses all files through open directories, so a symlink in the target never leads it outside.
+// A restore accesses all files through open directories, so a symlink in the destination never leads it outside.
 package restore
 
 import (
@@ -94,7 +94,7 @@ type restorer struct {
 	firstLinks map[linkKey]*outFile // for files with several names: the first restored one
 	shared     map[linkKey]bool     // existing files with several names that stay, by inode
 	links      []hardLink
-	naming     func() osfs.Naming // of the target's file system
+	naming     func() osfs.Naming // of the destination's file system
 	ctx        context.Context
 	buf        []byte
 
@@ -203,7 +203,7 @@ func (r *restorer) run(ctx context.Context) error {
 	return r.sync()
 }
 
-// sync makes each file system of the target durable. An error may mean that its disk has lost written files.
+// sync makes each file system of the destination durable. An error may mean that its disk has lost written files.
 func (r *restorer) sync() error {
 	for _, d := range r.dirs {
 		if d != r.top && !d.mounted {
@@ -257,8 +257,8 @@ func (r *restorer) verifyAll(files []*outFile) {
 	}
 }
 
-// open creates or opens the target. The path to it may contain symlinks. It also begins the record for Undo. A new
-// target gets the mode unfinishedTarget, by which the next restore recognises it if this one is killed.
+// open creates or opens the destination. The path to it may contain symlinks. It also begins the record for Undo. A new
+// destination gets the mode unfinishedDirMode, by which the next restore recognises it if this one is killed.
 func (r *restorer) open() (err error) {
 	r.top = &outDir{path: r.options.To}
 	r.top.replaced = &replacedDir{top: r.top}
@@ -280,17 +280,17 @@ func (r *restorer) open() (err error) {
 
 	if r.topIsNew {
 		// Some file systems have no modes.
-		_ = r.top.Chmod(unfinishedTarget)
+		_ = r.top.Chmod(unfinishedDirMode)
 
 		return nil
 	}
 	r.topIsNew = r.top.unfinished()
-	r.enter(r.top, &e)
+	r.noteExistingDir(r.top, &e)
 	return nil
 }
 
-// unfinishedTarget is the mode of a new target until the restore ends.
-const unfinishedTarget = 0o1700
+// unfinishedDirMode is the mode of a new destination until the restore ends.
+const unfinishedDirMode = 0o1700
 
 // plan creates the directories, and plans the files of the whole snapshot, or of Options.Paths.
 func (r *restorer) plan(ctx context.Context) error {
@@ -300,7 +300,7 @@ func (r *restorer) plan(ctx context.Context) error {
 
 	r.dirs = append(r.dirs, r.top)
 	if len(r.options.Paths) == 0 {
-		// The target gets the attributes of the saved folder only if it is new, or is this very folder.
+		// The destination gets the attributes of the saved folder only if it is new, or is this very folder.
 		inPlace := r.options.To == r.saved.TopDir && !r.options.Merge
 		if !r.saved.Single && (r.topIsNew || inPlace) {
 			root := *r.saved.Root
@@ -327,7 +327,7 @@ func (r *restorer) planPath(ctx context.Context, p string) error {
 	}
 
 	// Walk down to the directory that contains the path. savedDir follows it in the snapshot, and destDir in the
-	// target. With Strip, destDir stays at the top.
+	// destination. With Strip, destDir stays at the top.
 	savedDir := r.saved.Root
 	destDir := r.top
 	rel := ""
@@ -390,22 +390,22 @@ func (r *restorer) adapt(d *outDir, e *tree.Entry, savedName string) {
 	}
 }
 
-// planStripped plans the entries of the directory e directly in the target.
+// planStripped plans the entries of the directory e directly in the destination.
 func (r *restorer) planStripped(ctx context.Context, e *tree.Entry, rel string) error {
 	if e.Flags&tree.Missing != 0 {
 		r.log.Failed(tree.Join(r.top.path, e.Name), report.ErrNeverSaved)
 		return nil
 	}
 
-	// A new target is a copy of this directory.
+	// A new destination is a copy of this directory.
 	if r.topIsNew && len(r.options.Paths) == 1 {
 		r.top.entry = e
 	}
 	return r.planChildren(ctx, r.top, e, rel)
 }
 
-// planChildren plans the entries of a directory. d is the directory in the target, e its entry in the snapshot, and rel
-// its path there. If the entries cannot be read, it reports this, and the restore continues.
+// planChildren plans the entries of a directory. d is the directory in the destination, e its entry in the snapshot,
+// and rel its path there. If the entries cannot be read, it reports this, and the restore continues.
 func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, rel string) error {
 	entries, err := r.store.Dir(ctx, e.Subtree)
 	if err != nil {
@@ -459,7 +459,7 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 	return nil
 }
 
-// fitNames returns the names under which the target stores the entries of a directory.
+// fitNames returns the names under which the destination stores the entries of a directory.
 func (r *restorer) fitNames(entries []tree.Entry) []string {
 	names := make([]string, len(entries))
 	for i := range entries {
@@ -468,8 +468,8 @@ func (r *restorer) fitNames(entries []tree.Entry) []string {
 	return osfs.Fit(names, r.naming)
 }
 
-// nameHere returns the name that an entry of a directory gets in the target. The name depends on all entries of the
-// directory, even if only this one is restored.
+// nameHere returns the name that an entry of a directory gets in the destination. The name depends on all entries of
+// the directory, even if only this one is restored.
 func (r *restorer) nameHere(ctx context.Context, dir *tree.Entry, name string) string {
 	// Damage elsewhere in the directory must not stop this restore.
 	entries, _ := r.store.Dir(ctx, dir.Subtree)
@@ -534,7 +534,7 @@ func (r *restorer) planFile(ctx context.Context, d *outDir, e *tree.Entry) error
 
 	if !decision.write {
 		if decision.same {
-			r.noteFirst(f)
+			r.noteLinkTarget(f)
 		}
 		r.kept.Add(1)
 		r.doneFiles.Add(1)
@@ -555,7 +555,7 @@ func (r *restorer) planContent(ctx context.Context, f *outFile, isNew bool) erro
 		return nil
 	}
 
-	r.noteFirst(f)
+	r.noteLinkTarget(f)
 
 	// A file without data waits for no chunk. One empty write creates and completes it.
 	spans = slices.DeleteFunc(spans, func(s store.Span) bool { return s.Hole })
@@ -700,7 +700,7 @@ func (r *restorer) finishDirs() {
 		r.applyDirAttributes(d)
 	}
 
-	// A new target without saved attributes still has the mode unfinishedTarget.
+	// A new destination without saved attributes still has the mode unfinishedDirMode.
 	if r.topIsNew && r.top.entry == nil {
 		_ = r.top.Chmod(0o700)
 	}

@@ -29,7 +29,7 @@ type database struct {
 func (db *database) existing() map[string]fileVersion {
 	versions := make(map[string]fileVersion)
 	for _, suffix := range []string{"", osfs.WAL, osfs.Journal} {
-		file := db.dir.regular(db.name + suffix)
+		file := db.dir.statRegular(db.name + suffix)
 		versions[suffix] = versionOf(&file)
 	}
 	return versions
@@ -50,7 +50,7 @@ func (r *restorer) withLogs(dir *tree.Entry, e tree.Entry) (tree.Entry, logs, er
 		owner, err := r.store.Child(r.ctx, dir.Subtree, name)
 		if err == nil && owner.Type == tree.File {
 			db, l, err := r.withLogs(dir, owner)
-			if err != nil || r.savedDatabase(&db, db.Name, l) {
+			if err != nil || r.isSavedDatabase(&db, db.Name, l) {
 				return db, l, err
 			}
 		}
@@ -70,9 +70,9 @@ func (r *restorer) withLogs(dir *tree.Entry, e tree.Entry) (tree.Entry, logs, er
 	return e, l, nil
 }
 
-// savedDatabase reports whether e is a database with logs. name is its name in the snapshot. A file that cannot be read
-// counts as a database, so that it is not replaced in part.
-func (r *restorer) savedDatabase(e *tree.Entry, name string, l logs) bool {
+// isSavedDatabase reports whether e is a database with logs. name is its name in the snapshot. A file that cannot be
+// read counts as a database, so that it is not replaced in part.
+func (r *restorer) isSavedDatabase(e *tree.Entry, name string, l logs) bool {
 	if !slices.ContainsFunc(osfs.Logs, func(suffix string) bool { return l[name+suffix].Type != 0 }) {
 		return false
 	}
@@ -92,8 +92,8 @@ func (r *restorer) savedDatabase(e *tree.Entry, name string, l logs) bool {
 	return is || err != nil
 }
 
-// regular describes a regular file. For anything else, the result has no Type.
-func (d *outDir) regular(name string) (e tree.Entry) {
+// statRegular describes a regular file. For anything else, the result has no Type.
+func (d *outDir) statRegular(name string) (e tree.Entry) {
 	if d.fresh || d.Stat(name, &e) != nil || e.Type != tree.File {
 		return tree.Entry{}
 	}
@@ -103,7 +103,7 @@ func (d *outDir) regular(name string) (e tree.Entry) {
 // hasDatabase reports whether the existing file of a name, or one of its logs, belongs to SQLite.
 func (d *outDir) hasDatabase(name string) bool {
 	is, _ := osfs.IsDatabase(name, func(file string) ([]byte, error) {
-		if d.regular(file).Size == 0 {
+		if d.statRegular(file).Size == 0 {
 			return nil, nil
 		}
 		return d.ReadSmall(file, len(osfs.Magic[""]))
@@ -124,7 +124,7 @@ func (r *restorer) planIfDatabase(d *outDir, e *tree.Entry, name string, l logs)
 	// is a multiple of 512 bytes.
 	wholePages := e.Size%512 == 0
 	replacesDatabase := wholePages && d.hasDatabase(e.Name)
-	if !replacesDatabase && !r.savedDatabase(e, name, l) {
+	if !replacesDatabase && !r.isSavedDatabase(e, name, l) {
 		return false, nil
 	}
 
@@ -144,7 +144,7 @@ func (r *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) e
 			log.Name = e.Name + suffix
 			r.owners.apply(&log, &r.log, tree.Join(d.path, log.Name))
 			db.files = append(db.files, &outFile{restorer: r, dir: d, entry: &log, inDatabase: true})
-		} else if suffix != osfs.Shm && d.regular(e.Name+suffix).Size > 0 {
+		} else if suffix != osfs.Shm && d.statRegular(e.Name+suffix).Size > 0 {
 			same = false
 		}
 	}
@@ -152,13 +152,13 @@ func (r *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) e
 	file := &outFile{restorer: r, dir: d, entry: e, inDatabase: true}
 	db.files = append(db.files, file)
 	r.allFiles.Add(1)
-	r.noteFirst(file)
+	r.noteLinkTarget(file)
 
 	for _, f := range db.files {
 		r.allBytes.Add(f.entry.Size)
 
 		// An empty log is as good as none.
-		if same && (f.entry.Size > 0 || f == file || d.regular(f.entry.Name).Size > 0) {
+		if same && (f.entry.Size > 0 || f == file || d.statRegular(f.entry.Name).Size > 0) {
 			decision, err := r.decide(d, f.entry)
 			same = err == nil && !decision.write
 		}
@@ -184,10 +184,11 @@ func (r *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) e
 	return nil
 }
 
-// installDatabases gives the databases their names if all their files are complete. With last, it gives up the others.
-func (r *restorer) installDatabases(last bool) {
+// installDatabases gives the databases their names if all their files are complete. The others keep waiting, unless
+// giveUpIncomplete is set.
+func (r *restorer) installDatabases(giveUpIncomplete bool) {
 	r.waitingDatabases = slices.DeleteFunc(r.waitingDatabases, func(db *database) bool {
-		if !last && slices.ContainsFunc(db.files, (*outFile).inProgress) {
+		if !giveUpIncomplete && slices.ContainsFunc(db.files, (*outFile).inProgress) {
 			return false
 		}
 		r.finishDatabase(db)
@@ -224,7 +225,7 @@ func (db *database) giveUp(err error) {
 func (r *restorer) installDatabase(db *database) error {
 	d := db.dir
 	discard := r.options.Discard && maps.Equal(db.existing(), db.replaces)
-	existed := d.regular(db.name).Type != 0
+	existed := d.statRegular(db.name).Type != 0
 
 	// Describe the new and the old files in one step, so that Undo can treat them as a whole.
 	files := make(map[string]step)
@@ -235,7 +236,7 @@ func (r *restorer) installDatabase(db *database) error {
 			s = creation(db.files[i].entry)
 		}
 		if !discard {
-			s.Old = d.regular(db.name + suffix).Inode
+			s.Old = d.statRegular(db.name + suffix).Inode
 		}
 		files[suffix] = s
 	}
@@ -244,7 +245,7 @@ func (r *restorer) installDatabase(db *database) error {
 
 	// The empty suffix sorts first, so the database goes before its logs.
 	for _, suffix := range slices.Sorted(maps.Keys(files)) {
-		err := r.remove(d, db.name+suffix, suffix != "", discard)
+		err := r.removeDatabaseFile(d, db.name+suffix, suffix != "", discard)
 		if unlessGone(err) != nil {
 			return err
 		}
@@ -262,9 +263,9 @@ func (r *restorer) installDatabase(db *database) error {
 	return nil
 }
 
-// remove moves a file of a database to Replaced, or discards it. Reports do not list logs.
-func (r *restorer) remove(d *outDir, name string, isLog, discard bool) error {
-	old := d.regular(name)
+// removeDatabaseFile moves a file of a database to Replaced, or discards it. Reports do not list logs.
+func (r *restorer) removeDatabaseFile(d *outDir, name string, isLog, discard bool) error {
+	old := d.statRegular(name)
 	switch {
 	case old.Type == 0:
 		return nil

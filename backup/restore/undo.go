@@ -39,9 +39,9 @@ type recordHeader struct{ Command string }
 const recordEnd = "{}\n"
 
 // step is a change of a file or directory. If Kept and Was are empty, the restore creates the file. The step that
-// creates the target has no Path. Its Size is the number of new directories: the target and those above it.
+// creates the destination has no Path. Its Size is the number of new directories: the destination and those above it.
 type step struct {
-	To        []byte    // target of the restore; a path may contain any bytes
+	To        []byte    // destination of the restore; a path may contain any bytes
 	Path      []byte    `json:",omitempty"` // below To
 	Kept      []byte    `json:",omitempty"` // where the earlier file goes, below To
 	Old, New  uint64    `json:",omitempty"` // with Kept: inodes of the earlier file and of the restored file
@@ -153,11 +153,11 @@ func (r *undoRecord) add(path string, s step) {
 // creation is the step that creates a file.
 func creation(e *tree.Entry) step { return step{Type: e.Type, Size: e.Size, Time: e.Mtime} }
 
-// changed records the attributes that an existing file or directory had.
-func (r *undoRecord) changed(path string, old, now *tree.Entry) {
+// addAttributeChange records the attributes that an existing file or directory had.
+func (r *undoRecord) addAttributeChange(path string, old, now *tree.Entry) {
 	was := *old
 
-	// The encoding needs a valid name, and the target itself has none.
+	// The encoding needs a valid name, and the destination itself has none.
 	was.Name = "was"
 	r.add(path, step{Was: tree.One(&was), Type: now.Type, Size: now.Size, Time: now.Mtime})
 }
@@ -211,12 +211,12 @@ func Undo(file string) (report.Report, error) {
 
 	// Take the steps back, the last one first.
 	var log report.Log
-	targets := make(map[string]*undoer)
+	undoers := make(map[string]*undoer)
 	for _, s := range slices.Backward(wholeDatabases(steps, &log)) {
-		u := targets[string(s.To)]
+		u := undoers[string(s.To)]
 		if u == nil {
 			u = newUndoer(string(s.To), &log)
-			targets[u.to] = u
+			undoers[u.to] = u
 		}
 		if u.dirs == nil {
 			// newUndoer has reported the error.
@@ -227,9 +227,9 @@ func Undo(file string) (report.Report, error) {
 		}
 	}
 
-	// A target inside another one is finished first.
-	for _, to := range slices.Backward(slices.Sorted(maps.Keys(targets))) {
-		targets[to].finish()
+	// A destination inside another one is finished first.
+	for _, to := range slices.Backward(slices.Sorted(maps.Keys(undoers))) {
+		undoers[to].finish()
 	}
 
 	// After a failure, the record stays, so that Undo can run again.
@@ -257,11 +257,11 @@ func readSteps(file string) ([]step, error) {
 	return steps, nil
 }
 
-// undoer undoes steps below one target.
+// undoer undoes steps below one destination.
 type undoer struct {
 	to   string
-	dirs map[string]*undoDir // by path relative to the target
-	made int64               // number of directories that the restore created on the way to the target
+	dirs map[string]*undoDir // by path relative to the destination
+	made int64               // number of directories that the restore created on the way to the destination
 	back map[string]bool     // paths whose earlier file is back
 	log  *report.Log
 }
@@ -283,7 +283,7 @@ func newUndoer(to string, log *report.Log) *undoer {
 	return u
 }
 
-// dir opens a directory below the target without following symlinks.
+// dir opens a directory below the destination without following symlinks.
 func (u *undoer) dir(p string) (*undoDir, error) {
 	if d := u.dirs[p]; d != nil {
 		return d, nil
@@ -317,7 +317,7 @@ func (u *undoer) undo(s *step) error {
 		d.was = s.Was
 		return nil
 	case p == ".":
-		// The restore has created the target itself.
+		// The restore has created the destination itself.
 		u.made = s.Size
 		return nil
 	}
@@ -524,8 +524,8 @@ func reset(d *osfs.Dir, name string, s *step, now *tree.Entry) error {
 	return d.Apply(name, &was[0])
 }
 
-// finish gives the directories their attributes back. It also removes the target and the directories above it, if the
-// restore created them and they are empty.
+// finish gives the directories their attributes back. It also removes the destination and the directories above it, if
+// the restore created them and they are empty.
 func (u *undoer) finish() {
 	if u.dirs == nil {
 		return

@@ -100,8 +100,8 @@ func (d *decoder) string() string {
 	return d.text[end-n : end]
 }
 
-// memory returns room for the n ids of a file. It takes the room from d.ids if possible, to save an allocation.
-func (d *decoder) memory(n int) []chunk.ID {
+// allocIDs returns room for the n ids of a file. It takes the room from d.ids if possible, to save an allocation.
+func (d *decoder) allocIDs(n int) []chunk.ID {
 	if n > cap(d.ids)-len(d.ids) {
 		return make([]chunk.ID, n)
 	}
@@ -167,7 +167,7 @@ func (d *decoder) content(e *Entry, flags uint8) {
 	case File:
 		e.Size = d.Int64()
 		if n := d.Length(32); n > 0 {
-			e.Content = d.memory(n)
+			e.Content = d.allocIDs(n)
 		}
 		for i := range e.Content {
 			e.Content[i] = chunk.ID(d.Bytes(32))

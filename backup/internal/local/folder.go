@@ -74,7 +74,7 @@ func (f *Folder) reload() {
 	for _, file := range files {
 		name := file.Name()
 		path := filepath.Join(f.Dir, name)
-		if t := f.open[name]; t != nil && t.grow(path) {
+		if t := f.open[name]; t != nil && t.readAppended(path) {
 			now[name] = t
 			delete(f.open, name)
 		} else if !strings.HasSuffix(name, unfinished) {
@@ -88,8 +88,8 @@ func (f *Folder) reload() {
 	f.open = now
 }
 
-// mostKept is the size in bytes at which Keep empties its cache.
-const mostKept = 512 << 20
+// maxKeptBytes is the size in bytes at which Keep empties its cache.
+const maxKeptBytes = 512 << 20
 
 // Keep adds a node of an old snapshot or of a partial scan to the folder dir. Several processes may do this at the same
 // time. Keep ignores errors, and does nothing if dir is empty.
@@ -108,7 +108,7 @@ func Keep(dir string, id chunk.ID, node []byte) {
 	closeErr := f.Close()
 
 	// Readers find nothing after an incomplete entry.
-	if errors.Join(writeErr, statErr, closeErr) != nil || info.Size() > mostKept {
+	if errors.Join(writeErr, statErr, closeErr) != nil || info.Size() > maxKeptBytes {
 		os.Remove(path)
 	}
 }

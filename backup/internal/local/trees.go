@@ -46,12 +46,12 @@ func OpenTrees(path string, sum func([]byte) chunk.ID) *Trees {
 
 	// After os.Open, Windows would not let Commit rename the file.
 	p.file, _ = os.OpenInRoot(filepath.Split(path))
-	p.grow(path)
+	p.readAppended(path)
 	return p
 }
 
-// grow reads the entries that were appended to the file. It returns false if path names another file now.
-func (p *Trees) grow(path string) bool {
+// readAppended reads the entries that were appended to the file. It returns false if path names another file now.
+func (p *Trees) readAppended(path string) bool {
 	open, openErr := p.file.Stat()
 	named, namedErr := os.Stat(path)
 	if openErr != nil || namedErr != nil || !os.SameFile(open, named) {

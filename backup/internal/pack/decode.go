@@ -29,7 +29,7 @@ func (d *decoder) body(r *Manifest) {
 		d.segment(&r.Segments[i])
 	}
 
-	if d.Err() == nil && (r.Size > MaxPlain || r.stored() > int64(r.Size)) {
+	if d.Err() == nil && (r.Size > MaxPlain || r.storedSize() > int64(r.Size)) {
 		d.Fail("segments are larger than the pack")
 	}
 }

@@ -120,7 +120,7 @@ func ParseFooter(n Name, footer []byte, size int64) (*Manifest, error) {
 		return nil, fmt.Errorf("footer of pack: %w", err)
 	}
 
-	if int64(r.Size) != size || r.stored() > size-int64(len(footer))-TailSize {
+	if int64(r.Size) != size || r.storedSize() > size-int64(len(footer))-TailSize {
 		return nil, fmt.Errorf("footer of pack: sizes do not fit: %w", ErrFormat)
 	}
 	return r, nil
@@ -174,12 +174,12 @@ func (r *Manifest) Len() (n int) {
 	return n
 }
 
-// atMost returns an upper limit for the length of the encoded manifest. A uvarint has at most 5 bytes here. So the
-// name, size and count take 16+4+5 bytes, each segment 1+5+5, and each chunk 32+5. See [Manifest.Append].
-func (r *Manifest) atMost() int { return 25 + 11*len(r.Segments) + 37*r.Len() }
+// maxEncodedLen returns an upper limit for the length of the encoded manifest. A uvarint has at most 5 bytes here. So
+// the name, size and count take 16+4+5 bytes, each segment 1+5+5, and each chunk 32+5. See [Manifest.Append].
+func (r *Manifest) maxEncodedLen() int { return 25 + 11*len(r.Segments) + 37*r.Len() }
 
-// stored returns the size of all segments in the pack.
-func (r *Manifest) stored() (n int64) {
+// storedSize returns the size of all segments in the pack.
+func (r *Manifest) storedSize() (n int64) {
 	for i := range r.Segments {
 		n += int64(r.Segments[i].Stored)
 	}
@@ -198,7 +198,7 @@ const (
 //	segment  = flags 1 (1 tree, 2 zstd), uvarint stored, uvarint count, chunk*
 //	chunk    = id 32, uvarint length
 func (r *Manifest) Append(b []byte) []byte {
-	b = slices.Grow(b, r.atMost())
+	b = slices.Grow(b, r.maxEncodedLen())
 	return r.appendBody(append(b, r.Name[:]...))
 }
 
@@ -245,7 +245,7 @@ func (x *Index) Split(size int) []*Index {
 		}
 		last := parts[len(parts)-1]
 		last.Manifests = append(last.Manifests, r)
-		filled += r.atMost()
+		filled += r.maxEncodedLen()
 	}
 	parts[len(parts)-1].Replaces = x.Replaces
 	return parts
@@ -256,7 +256,7 @@ func (x *Index) Append(b []byte) []byte {
 	// The two counts have at most 5 bytes each, and a name has 16.
 	size := 10 + 16*len(x.Replaces)
 	for _, r := range x.Manifests {
-		size += r.atMost()
+		size += r.maxEncodedLen()
 	}
 	b = slices.Grow(b, size)
 

@@ -27,11 +27,11 @@ const (
 	Month = 30 * day  // the round of a file system without a real change time
 	Year  = 365 * day // the round of other file systems
 
-	leastPerScan = 16 << 20 // bytes, on a file system without a real change time
-	mostPerDay   = 10 << 30 // bytes; also the limit for one scan
+	minBytesPerScan = 16 << 20 // bytes, on a file system without a real change time
+	maxBytesPerDay  = 10 << 30 // bytes; also the limit for one scan
 
-	mostFound = 10_000 // differences that a state remembers
-	mostStops = 2      // unfinished scans in a row, after which the next scan leaves the rounds alone
+	maxFound = 10_000 // differences that a state remembers
+	maxStops = 2      // unfinished scans in a row, after which the next scan leaves the rounds alone
 )
 
 // Round describes the rereading of one file system.
@@ -54,7 +54,7 @@ func (r *Round) advance(now time.Time) (share float64) {
 	// longer pause between scans stretches the round, too. The cap of 100 years keeps the duration from overflowing.
 	elapsed := max(now.Sub(r.Scanned), 0)
 	pause := max(elapsed, day)
-	shortestRound := float64(r.Bytes) / mostPerDay * float64(pause)
+	shortestRound := float64(r.Bytes) / maxBytesPerDay * float64(pause)
 	r.Length = max(period, time.Duration(min(shortestRound, float64(100*Year))))
 	r.Scanned = now
 	if r.Bytes == 0 {
@@ -64,7 +64,7 @@ func (r *Round) advance(now time.Time) (share float64) {
 	// The scan passes the part of the circle that belongs to the time since the last scan.
 	share = float64(elapsed) / max(float64(period), shortestRound)
 	if r.Weak {
-		share = max(share, leastPerScan/float64(r.Bytes))
+		share = max(share, minBytesPerScan/float64(r.Bytes))
 	}
 	share = min(share, 1)
 	r.Position = math.Mod(r.Position+share, 1)
@@ -93,8 +93,9 @@ type State struct {
 	Stops int `json:"stops,omitempty"`
 }
 
-// rests reports whether the next scan leaves the rounds alone, so that rereading cannot keep a backup from finishing.
-func (s *State) rests() bool { return s.Stops >= mostStops }
+// pausesRounds reports whether the next scan leaves the rounds alone, so that rereading cannot keep a backup from
+// finishing.
+func (s *State) pausesRounds() bool { return s.Stops >= maxStops }
 
 // States returns the states in the folder of a source, by their repository. After an error, it returns the others.
 func States(dir string) (map[string]State, error) {
@@ -197,7 +198,7 @@ func (p *Plan) Volume(top string, weak bool) *Volume {
 	v := &Volume{plan: p, round: p.last.Rounds[top]}
 	v.round.Weak = weak
 	v.from = v.round.Position
-	if p.last.rests() {
+	if p.last.pausesRounds() {
 		v.round.postpone(p.options.Now)
 	} else {
 		v.share = v.round.advance(p.options.Now)
@@ -228,7 +229,7 @@ func (v *Volume) Due(path, id string) bool {
 	}
 
 	// The file is due if its point is on the part of the circle that this scan passes. That part may wrap around at 1.
-	distance := point(id) - v.from
+	distance := pointOnCircle(id) - v.from
 	if distance < 0 {
 		distance++
 	}
@@ -242,8 +243,8 @@ func (v *Volume) Due(path, id string) bool {
 	return true
 }
 
-// point returns a number from 0 to 1. Simpler hashes would give similar names similar numbers.
-func point(id string) float64 {
+// pointOnCircle returns a number from 0 to 1. Simpler hashes would give similar names similar numbers.
+func pointOnCircle(id string) float64 {
 	sum := sha256.Sum256([]byte(id))
 
 	// A float64 holds 53 bits exactly.
@@ -263,7 +264,7 @@ func (p *Plan) Save(finished bool, now time.Time) error {
 		return nil
 	}
 
-	data, err := json.Marshal(p.next(finished, now))
+	data, err := json.Marshal(p.nextState(finished, now))
 	if err != nil {
 		return fmt.Errorf("encoding the state of rereading: %w", err)
 	}
@@ -279,8 +280,8 @@ func (p *Plan) Save(finished bool, now time.Time) error {
 	return os.Rename(path+unfinished, path)
 }
 
-// next returns the state after the backup.
-func (p *Plan) next(finished bool, now time.Time) State {
+// nextState returns the state after the backup.
+func (p *Plan) nextState(finished bool, now time.Time) State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -290,12 +291,12 @@ func (p *Plan) next(finished bool, now time.Time) State {
 	maps.DeleteFunc(state.Rounds, func(_ string, r Round) bool { return now.Sub(r.Scanned) > Year })
 
 	// The new differences come first. Those of the last year fill the remaining room.
-	for _, path := range p.found[:min(len(p.found), mostFound)] {
+	for _, path := range p.found[:min(len(p.found), maxFound)] {
 		state.Found[asText(path)] = now
 	}
 	for path, recorded := range p.last.Found {
 		_, again := state.Found[path]
-		if !again && len(state.Found) < mostFound && now.Sub(recorded) < Year {
+		if !again && len(state.Found) < maxFound && now.Sub(recorded) < Year {
 			state.Found[path] = recorded
 		}
 	}

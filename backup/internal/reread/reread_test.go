@@ -108,7 +108,7 @@ func TestDifferenceReachesOtherTargets(t *testing.T) {
 func TestStoppedBackupFinishesWithoutRereading(t *testing.T) {
 	s := newSource(t, 1<<20, true)
 	s.scan("disk", 0)
-	for range mostStops {
+	for range maxStops {
 		p, _ := s.begin("disk", time.Hour)
 		s.end(p, false)
 	}

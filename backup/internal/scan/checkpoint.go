@@ -37,8 +37,8 @@ const (
 	maxChanged      = 100_000 // number of changed paths that a run remembers; the next run finds the other changes
 )
 
-// opened adds a directory to the incomplete ones, and so shows it to checkpoints.
-func (r *run) opened(d *dirNode) {
+// addUnfinished adds a directory to the incomplete ones, and so shows it to checkpoints.
+func (r *run) addUnfinished(d *dirNode) {
 	r.gate.RLock()
 	defer r.gate.RUnlock()
 	r.mu.Lock()
@@ -50,16 +50,16 @@ func (r *run) opened(d *dirNode) {
 	r.unfinished[d] = struct{}{}
 }
 
-// closed removes a directory from the incomplete ones.
-func (r *run) closed(d *dirNode) {
+// removeUnfinished removes a directory from the incomplete ones.
+func (r *run) removeUnfinished(d *dirNode) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	delete(r.unfinished, d)
 }
 
-// checkpoints publishes checkpoints until end is called. Another goroutine saves small files that
+// startCheckpoints publishes checkpoints until end is called. Another goroutine saves small files that
 // have changed, because a checkpoint first waits until all packs are sent, which can take minutes.
-func (r *run) checkpoints() (end func()) {
+func (r *run) startCheckpoints() (end func()) {
 	if r.options.Checkpoint == nil {
 		return func() {}
 	}
@@ -144,14 +144,14 @@ func (r *run) checkpoint() error {
 	changes.Unlock()
 
 	// This may take long, so saveChanged may run meanwhile.
-	if err := r.refresh(r.ctx, res, changed); err != nil {
+	if err := r.rescan(r.ctx, res, changed); err != nil {
 		return err
 	}
 
 	// The checkpoint must not have older versions than those that saveChanged has published meanwhile.
 	changes.Lock()
 	defer changes.Unlock()
-	if err := r.refresh(r.ctx, res, changes.saved); err != nil {
+	if err := r.rescan(r.ctx, res, changes.saved); err != nil {
 		return err
 	}
 	return r.publish(res)
@@ -186,7 +186,7 @@ func (r *run) saveChanged() error {
 	case r.options.Parent != nil:
 		res.Root = *r.options.Parent
 	}
-	if err := r.refresh(r.ctx, &res, paths); err != nil {
+	if err := r.rescan(r.ctx, &res, paths); err != nil {
 		return err
 	}
 
@@ -224,8 +224,8 @@ func (c *changes) smallFiles(ctx context.Context) (paths []string) {
 	return paths
 }
 
-// refresh stores the current state of paths, and updates res with it.
-func (r *run) refresh(ctx context.Context, res *Result, paths []string) error {
+// rescan stores the current state of paths, and updates res with it.
+func (r *run) rescan(ctx context.Context, res *Result, paths []string) error {
 	if len(paths) == 0 {
 		return nil
 	}

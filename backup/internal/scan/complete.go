@@ -27,7 +27,7 @@ func (r *run) complete(d *dirNode) error {
 		return err
 	}
 
-	r.closed(d)
+	r.removeUnfinished(d)
 
 	// Free the lists, because the node itself may stay in memory.
 	d.names = nil

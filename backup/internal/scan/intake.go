@@ -61,7 +61,7 @@ func (in *Intake) File(e *tree.Entry, body io.Reader) (err error) {
 	}
 
 	markNoise(e, content.noise)
-	return e.SetContent(content.ids, in.node)
+	return e.SetContent(content.ids, in.storeNode)
 }
 
 // extents stores the data between the holes of e.
@@ -96,11 +96,11 @@ func (in *Intake) extents(e *tree.Entry, body io.Reader, content *knownIDs) erro
 // Dir stores a directory and sets its id and totals in e. entries must be in the order of their names.
 func (in *Intake) Dir(e *tree.Entry, entries []tree.Entry) (err error) {
 	e.Size, e.Count = Totals(entries)
-	e.Subtree, err = tree.Encode(entries, in.node)
+	e.Subtree, err = tree.Encode(entries, in.storeNode)
 	return err
 }
 
-func (in *Intake) node(b []byte) (chunk.ID, error) {
+func (in *Intake) storeNode(b []byte) (chunk.ID, error) {
 	id := in.store.Sum(b)
 	return id, in.Tree(id, b)
 }

@@ -31,7 +31,7 @@ func (r *Result) KeepsMounts() bool {
 
 // keepContent gives the unreadable file e the content of old. If there is no stored content, e gets the flag Missing.
 func (r *run) keepContent(e, old *tree.Entry) {
-	if old == nil || old.Flags&tree.Missing != 0 || !r.stored(old) {
+	if old == nil || old.Flags&tree.Missing != 0 || !r.isStored(old) {
 		e.Flags |= tree.Missing
 		e.Size = 0
 		e.Content = nil
@@ -45,12 +45,12 @@ func (r *run) keepContent(e, old *tree.Entry) {
 
 // unmounted reports whether e was a mount point and is not one any more.
 func (s *scanner) unmounted(e, old *tree.Entry) bool {
-	return s.mustStay(old) && e.Flags&tree.Mounted == 0
+	return s.isKeptMount(old) && e.Flags&tree.Mounted == 0
 }
 
-// mustStay reports whether old is a mount point whose files stay in the backup while they are out of reach. For such a
-// directory, [fs.ErrNotExist] does not mean that it was deleted: autofs returns this error if its server is off.
-func (s *scanner) mustStay(old *tree.Entry) bool {
+// isKeptMount reports whether old is a mount point whose files stay in the backup while they are out of reach. For such
+// a directory, [fs.ErrNotExist] does not mean that it was deleted: autofs returns this error if its server is off.
+func (s *scanner) isKeptMount(old *tree.Entry) bool {
 	wasMounted := old != nil && old.Type == tree.Dir && old.Flags&tree.Mounted != 0
 	return wasMounted && !s.options.AllowUnmounted && !s.options.OneFileSystem
 }
@@ -65,7 +65,7 @@ func (s *scanner) withMountPoints(n *dirNode, names []string) []string {
 
 	for i := range n.previous {
 		old := &n.previous[i]
-		if !s.mustStay(old) {
+		if !s.isKeptMount(old) {
 			continue
 		}
 		if at, listed := slices.BinarySearch(names, old.Name); !listed {
@@ -77,7 +77,7 @@ func (s *scanner) withMountPoints(n *dirNode, names []string) []string {
 
 // vanished handles a name that does not exist any more. This is an error only for a mount point with content.
 func (s *scanner) vanished(n *dirNode, slot int, name string, old *tree.Entry) error {
-	if !s.mustStay(old) || old.Count == 0 {
+	if !s.isKeptMount(old) || old.Count == 0 {
 		return nil
 	}
 	if s.options.DropGoneMounts || n.rules.Match(tree.Join(n.rel, name), true) {
@@ -87,9 +87,9 @@ func (s *scanner) vanished(n *dirNode, slot int, name string, old *tree.Entry) e
 	return s.keep(n, slot, name, old, errMountGone)
 }
 
-// automounted returns the device of dir, which is the open directory e in n. dev was its device before it was opened.
-// If autofs has mounted something there since, automounted describes e again.
-func automounted(n *dirNode, dir tree.SourceDir, e *tree.Entry, dev uint64) uint64 {
+// deviceAfterOpen returns the device of dir, which is the open directory e in n. dev was its device before it was
+// opened. If autofs has mounted something there since, deviceAfterOpen describes e again.
+func deviceAfterOpen(n *dirNode, dir tree.SourceDir, e *tree.Entry, dev uint64) uint64 {
 	disk, ok := diskOf(dir)
 	if !ok || disk.Device() == dev {
 		return dev
@@ -113,8 +113,8 @@ func (s *scanner) checkMounted(root *dirNode, prev *tree.Entry) error {
 	return nil
 }
 
-// stored reports whether the repository has all data of a file of the previous snapshot.
-func (r *run) stored(old *tree.Entry) bool {
+// isStored reports whether the repository has all data of a file of the previous snapshot.
+func (r *run) isStored(old *tree.Entry) bool {
 	if !r.store.HasAll(old.Content) {
 		return false
 	}
@@ -168,9 +168,9 @@ func (d noDir) File(string) (tree.SourceFile, error) { return nil, d.err }
 
 func (d noDir) Close() error { return nil }
 
-// namesBefore adds the names in the previous snapshot to names, because the directory is not mounted or cannot be read
-// completely. err says why it could not be listed, or is nil.
-func (s *scanner) namesBefore(n *dirNode, prev *tree.Entry, names []string, err error) []string {
+// withPreviousNames adds the names in the previous snapshot to names, because the directory is not mounted or cannot be
+// read completely. err says why it could not be listed, or is nil.
+func (s *scanner) withPreviousNames(n *dirNode, prev *tree.Entry, names []string, err error) []string {
 	self := n.self()
 	if !n.unreadable {
 		n.unreadable = true
@@ -236,9 +236,9 @@ func (s *scanner) countKept(e *tree.Entry) {
 	s.doneBytes.Add(e.Size)
 }
 
-// device returns a number for a file system: a hash of the path where the walk first meets it. Unlike the kernel's
-// number, it stays the same after a restart of the machine.
-func (s *scanner) device(dev uint64, path string) uint64 {
+// stableDeviceID returns a number for a file system: a hash of the path where the walk first meets it. Unlike the
+// kernel's number, it stays the same after a restart of the machine.
+func (s *scanner) stableDeviceID(dev uint64, path string) uint64 {
 	if id, ok := s.deviceIDs[dev]; ok {
 		return id
 	}

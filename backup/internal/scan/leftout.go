@@ -104,11 +104,11 @@ func (l *looker) look(n *dirNode) {
 		isMountPoint := e.Type == tree.Dir && e.Device != n.dev
 		switch {
 		case !isKept || l.excluded(n, &e):
-			l.leave(n, child, &e)
+			l.countLeftOut(n, child, &e)
 		case isMountPoint && osfs.Snapshots(child.path, e.Device):
 			l.result.Snapshots = append(l.result.Snapshots, child.path)
 		case isMountPoint && l.options.OneFileSystem:
-			l.leave(n, child, &e)
+			l.countLeftOut(n, child, &e)
 		case e.Type == tree.Dir:
 			l.lookInside(n, child, &e)
 		case l.visit != nil:
@@ -140,8 +140,8 @@ func (l *looker) lookInside(n, child *dirNode, e *tree.Entry) {
 	}
 }
 
-// leave counts a file or folder that is left out.
-func (l *looker) leave(n, child *dirNode, e *tree.Entry) {
+// countLeftOut counts a file or folder that is left out.
+func (l *looker) countLeftOut(n, child *dirNode, e *tree.Entry) {
 	if l.visit != nil {
 		return
 	}

@@ -65,8 +65,9 @@ func (l *links) join(e *tree.Entry) (_ *link, first bool) {
 	return l.files[key], true
 }
 
-// lead offers a content that has been read to the other names, unless the file has changed since the scanner saw it.
-func (c *content) lead(l *link) {
+// offerToFollowers offers a content that has been read to the other names, unless the file has changed since the
+// scanner saw it.
+func (c *content) offerToFollowers(l *link) {
 	e := c.entry()
 	sameVersion := e.Inode == l.key.inode && e.Size == l.key.size && e.Mtime == l.key.mtime
 	if sameVersion && e.Flags&tree.Changed == 0 {
@@ -75,8 +76,8 @@ func (c *content) lead(l *link) {
 	}
 }
 
-// await waits until the first name has been read, and reports whether the other names can use its content.
-func (r *reader) await(l *link) bool {
+// awaitFirstName waits until the first name has been read, and reports whether the other names can use its content.
+func (r *reader) awaitFirstName(l *link) bool {
 	select {
 	case <-l.read:
 		return l.usable

@@ -81,7 +81,7 @@ func (r *reader) file(t task) error {
 	link, first := r.links.join(t.entry())
 	if first {
 		defer close(link.read)
-	} else if link != nil && r.await(link) {
+	} else if link != nil && r.awaitFirstName(link) {
 		return r.endTask(func() error { return r.follow(link, t) })
 	}
 
@@ -91,12 +91,12 @@ func (r *reader) file(t task) error {
 			return stop
 		}
 		if err != nil {
-			return r.unreadable(t, err)
+			return r.finishUnreadable(t, err)
 		}
 
 		if !again {
 			if first {
-				r.reading.lead(link)
+				r.reading.offerToFollowers(link)
 			}
 			return r.endTask(r.reading.ChunkDone)
 		}
@@ -138,7 +138,7 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 		return true, nil
 	}
 
-	r.describe(e, &after, size)
+	r.updateEntry(e, &after, size)
 	t.node.volume.forgetInode(e)
 	r.clearRacyCtime(e, began)
 	path := tree.Join(t.node.path, e.Name)
@@ -155,9 +155,9 @@ func (r *reader) attempt(t task, last bool) (again bool, err error) {
 	return false, nil
 }
 
-// describe updates an entry, because the file may have changed since the scanner saw it. size is the number of bytes
+// updateEntry updates an entry, because the file may have changed since the scanner saw it. size is the number of bytes
 // read, because some file systems report a wrong size.
-func (r *reader) describe(e, now *tree.Entry, size int64) {
+func (r *reader) updateEntry(e, now *tree.Entry, size int64) {
 	r.allBytes.Add(size - e.Size)
 
 	updated := *now
@@ -172,9 +172,9 @@ func (r *reader) describe(e, now *tree.Entry, size int64) {
 	*e = updated
 }
 
-// unreadable completes a file that could not be read. If the file has vanished, the snapshot leaves it out. Otherwise,
-// the file stays as in the last backup.
-func (r *reader) unreadable(t task, err error) error {
+// finishUnreadable completes a file that could not be read. If the file has vanished, the snapshot leaves it out.
+// Otherwise, the file stays as in the last backup.
+func (r *reader) finishUnreadable(t task, err error) error {
 	e := t.entry()
 	r.allBytes.Add(-e.Size)
 	if errors.Is(err, fs.ErrNotExist) {

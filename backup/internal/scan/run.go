@@ -206,7 +206,7 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 	res.Partial = r.log.Failures() > 0 || r.unstable.Load()
 
 	// Checkpoints contain newer versions of files that changed during the run. The result must have them, too.
-	err := r.refresh(ctx, res, slices.Collect(maps.Keys(r.changes.all)))
+	err := r.rescan(ctx, res, slices.Collect(maps.Keys(r.changes.all)))
 	r.newCache.KeepOld(r.oldCache)
 	return res, err
 }
@@ -245,7 +245,7 @@ func (r *run) walkAndStore() (*dirNode, error) {
 		r.readers = append(r.readers, reader)
 		readers.Go(func() { r.writer.Fail(reader.loop(tasks)) })
 	}
-	stopCheckpoints := r.checkpoints()
+	stopCheckpoints := r.startCheckpoints()
 
 	s := &scanner{run: r, tasks: tasks, deviceIDs: make(map[uint64]uint64)}
 	top, err := s.scan(r.options.Parent)

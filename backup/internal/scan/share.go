@@ -55,7 +55,7 @@ func (s *scanner) leaveShare(path string, e, old *tree.Entry) {
 // If the last backup has a version, this version stays. The report counts the entry unless this version is current.
 func (s *scanner) cloudOnly(n *dirNode, slot int, old *tree.Entry) error {
 	e := &n.entries[slot]
-	saved := old != nil && old.Flags&tree.Missing == 0 && (e.Type == tree.Dir || s.stored(old))
+	saved := old != nil && old.Flags&tree.Missing == 0 && (e.Type == tree.Dir || s.isStored(old))
 	if !saved {
 		s.log.InCloud()
 		*e = tree.Entry{}

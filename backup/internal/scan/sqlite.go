@@ -120,7 +120,7 @@ func (s *scanner) findDatabases(n *dirNode, names []string) {
 		}
 
 		// If the repository lacks a log, the old version of the database is useless, too.
-		notStored := func(log tree.Entry) bool { return !s.stored(&log) }
+		notStored := func(log tree.Entry) bool { return !s.isStored(&log) }
 		if n.touches(name) && slices.ContainsFunc(logs, notStored) {
 			logs = nil
 			n.previous = slices.DeleteFunc(n.previous, func(e tree.Entry) bool { return e.Name == name })
@@ -259,7 +259,7 @@ func (s *dbState) consistentWith(after *dbState) bool {
 // If there is none, database saves the last attempt.
 func (r *reader) database(t task) error {
 	path := tree.Join(t.node.path, t.entry().Name)
-	hasConsistent := t.old != nil && t.old.Flags&(tree.Missing|tree.Changed) == 0 && r.stored(t.old)
+	hasConsistent := t.old != nil && t.old.Flags&(tree.Missing|tree.Changed) == 0 && r.isStored(t.old)
 
 	for attempt := 1; attempt <= databaseAttempts; attempt++ {
 		// Only the attempts after the first one lock the log. With force, an inconsistent copy is read to its end.
@@ -269,7 +269,7 @@ func (r *reader) database(t task) error {
 			return stop
 		}
 		if err != nil {
-			return r.unreadable(t, err)
+			return r.finishUnreadable(t, err)
 		}
 
 		if !c.consistent && force {
@@ -278,7 +278,7 @@ func (r *reader) database(t task) error {
 			r.log.Busy(report.Busy{Path: path})
 		}
 		if c.consistent || force {
-			return r.endTask(func() error { return r.accept(t, c) })
+			return r.endTask(func() error { return r.acceptDatabase(t, c) })
 		}
 		r.sleep(time.Duration(attempt) * racy)
 	}
@@ -329,8 +329,8 @@ func (r *reader) copyDatabase(t task, lock, force bool) (*dbCopy, error) {
 	if lock {
 		dir := t.node.dir.(watchedDir)
 		var release func()
-		dir.ask(name, func() { release = dir.source.(logHolder).HoldLog(name) })
-		defer dir.ask(name, release)
+		dir.watchCall(name, func() { release = dir.source.(logHolder).HoldLog(name) })
+		defer dir.watchCall(name, release)
 	}
 
 	before, err := t.node.statDatabase(name)
@@ -373,7 +373,7 @@ func (r *reader) copyDatabase(t task, lock, force bool) (*dbCopy, error) {
 
 		e.Name = name + suffix
 		c.content[i] = r.beginFile(t)
-		err := r.readPart(e, suffix)
+		err := r.readDatabaseFile(e, suffix)
 		switch {
 		case isLog && errors.Is(err, fs.ErrNotExist):
 			c.consistent = false
@@ -396,8 +396,8 @@ func (r *reader) copyDatabase(t task, lock, force bool) (*dbCopy, error) {
 // journal. Where this path does not exist, SQLite takes the half-written database as it is.
 var errAttached = errors.New("several databases change together")
 
-// readPart reads one file of a database into r.reading, and sets the size and the attributes of e.
-func (r *reader) readPart(e *tree.Entry, suffix string) error {
+// readDatabaseFile reads one file of a database into r.reading, and sets the size and the attributes of e.
+func (r *reader) readDatabaseFile(e *tree.Entry, suffix string) error {
 	c := r.reading
 	f, err := c.node.dir.File(e.Name)
 	if err != nil {
@@ -441,10 +441,11 @@ func hasAt(f tree.SourceFile, off int64, want []byte) bool {
 	return err == nil && bytes.Equal(got, want)
 }
 
-// accept replaces the entries of a database. The caller holds the gate, so a checkpoint sees all of them or none.
+// acceptDatabase replaces the entries of a database. The caller holds the gate, so a checkpoint sees all of them or
+// none.
 //
 // It takes the logs and then X from the copy c. Each is complete as soon as the workers have computed its ids.
-func (r *reader) accept(t task, c *dbCopy) (err error) {
+func (r *reader) acceptDatabase(t task, c *dbCopy) (err error) {
 	// Workers complete the logs through pointers, so the list must never move in memory.
 	logs := make([]tree.Entry, 0, len(dbFiles))
 	for i, content := range c.content[1:] {
@@ -464,7 +465,7 @@ func (r *reader) accept(t task, c *dbCopy) (err error) {
 
 	e := t.entry()
 	t.node.logs.Store(e.Name, logs)
-	r.describe(e, &c.files[0], c.files[0].Size)
+	r.updateEntry(e, &c.files[0], c.files[0].Size)
 	t.node.volume.forgetInode(e)
 
 	// X was not read, because it is as in the last backup.

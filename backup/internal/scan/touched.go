@@ -93,8 +93,8 @@ func Examined(top string, paths []string) func(path string) bool {
 	}
 }
 
-// continues reports whether the untouched entries of a directory can be taken from prev, which may be nil.
-func (n *dirNode) continues(prev *tree.Entry) bool {
+// canKeepUntouched reports whether the untouched entries of a directory can be taken from prev, which may be nil.
+func (n *dirNode) canKeepUntouched(prev *tree.Entry) bool {
 	// The entries of prev could not be read.
 	if prev != nil && prev.Count > 0 && len(n.previous) == 0 {
 		return false
@@ -177,7 +177,7 @@ func (c *comparison) dirs(path string, old, fresh chunk.ID) error {
 		case isListed(before) && isListed(now):
 			err = c.dirs(tree.Join(path, now.Name), before.Subtree, now.Subtree)
 		case !reflect.DeepEqual(before, now):
-			err = c.replaced(path, before, now, olds, news)
+			err = c.recordChange(path, before, now, olds, news)
 		}
 		if err != nil {
 			return err
@@ -189,8 +189,8 @@ func (c *comparison) dirs(path string, old, fresh chunk.ID) error {
 // isListed reports whether e is a directory whose entries are known.
 func isListed(e *tree.Entry) bool { return e != nil && e.Type == tree.Dir && e.Flags&tree.Missing == 0 }
 
-// replaced records two different entries of a name in dir. One of them may be nil.
-func (c *comparison) replaced(dir string, before, now *tree.Entry, olds, news []tree.Entry) error {
+// recordChange records two different entries of a name in dir. One of them may be nil.
+func (c *comparison) recordChange(dir string, before, now *tree.Entry, olds, news []tree.Entry) error {
 	if len(c.Paths) <= maxDifferent {
 		c.Paths = append(c.Paths, tree.Join(dir, cmp.Or(before, now).Name))
 	}

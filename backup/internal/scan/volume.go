@@ -43,8 +43,8 @@ func (v volume) forgetInode(e *tree.Entry) {
 	}
 }
 
-// due reports whether the scan must read a file in n, although it looks unchanged.
-func (n *dirNode) due(e *tree.Entry) bool {
+// dueForReread reports whether the scan must read a file in n, although it looks unchanged.
+func (n *dirNode) dueForReread(e *tree.Entry) bool {
 	if n.volume.round == nil || e.Size == 0 {
 		return false
 	}

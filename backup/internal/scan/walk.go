@@ -22,7 +22,7 @@ import (
 type scanner struct {
 	*run
 	tasks     chan<- task
-	deviceIDs map[uint64]uint64 // see [scanner.device]
+	deviceIDs map[uint64]uint64 // see [scanner.stableDeviceID]
 }
 
 // task is a file to be read, or a directory whose entries the scanner has all seen.
@@ -131,7 +131,7 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 	}
 
 	// The kernel's number of a device can change with a restart, so it is not saved. The scan keeps it to notice mount
-	// points. In a snapshot, the file system of the source has the number 0; see [scanner.device].
+	// points. In a snapshot, the file system of the source has the number 0; see [scanner.stableDeviceID].
 	root.dev = self.Device
 	s.deviceIDs[root.dev] = 0
 
@@ -218,7 +218,7 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 	if isTarget && n.parent == nil {
 		return false, fmt.Errorf("%s: %w", n.path, err)
 	}
-	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.unreadable && !s.mustStay(prev)
+	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.unreadable && !s.isKeptMount(prev)
 	if isTarget || vanished {
 		*n.self() = tree.Entry{}
 		s.dirs.Add(-1)
@@ -229,11 +229,11 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 
 	// If the list may be incomplete, the names of the previous snapshot stay.
 	if err != nil || n.unreadable {
-		names = s.namesBefore(n, prev, names, err)
+		names = s.withPreviousNames(n, prev, names, err)
 	}
 
 	// If the untouched entries cannot come from the previous snapshot, the scan must visit all of them.
-	if !n.continues(prev) {
+	if !n.canKeepUntouched(prev) {
 		n.touched = nil
 	}
 	if n.onDisk() {
@@ -243,7 +243,7 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 	n.names = names
 	n.entries = make([]tree.Entry, len(names))
 	n.busy = make([]bool, len(names))
-	s.opened(n)
+	s.addUnfinished(n)
 	return true, nil
 }
 
@@ -299,26 +299,26 @@ func (s *scanner) names(n *dirNode) ([]string, error) {
 		return names, err
 	}
 	if n.parent != nil && osfs.IsZFSControl(path.Base(n.path), names) {
-		s.newlyLeftOut(n.path, n.previous)
+		s.reportIfNewlyLeftOut(n.path, n.previous)
 		return nil, nil
 	}
 
 	for _, name := range names {
 		switch {
 		case osfs.IsTargetFile(name) && s.isTarget(n.dir, name):
-			s.newlyLeftOut(n.path, n.previous)
+			s.reportIfNewlyLeftOut(n.path, n.previous)
 			return nil, errTarget
 		case s.options.ExcludeCaches && name == osfs.CacheTag && isCache(n.dir):
 			isTag := func(e tree.Entry) bool { return e.Name == name }
-			s.newlyLeftOut(n.path, slices.DeleteFunc(slices.Clone(n.previous), isTag))
+			s.reportIfNewlyLeftOut(n.path, slices.DeleteFunc(slices.Clone(n.previous), isTag))
 			return []string{name}, nil
 		}
 	}
 	return s.withMountPoints(n, names), nil
 }
 
-// newlyLeftOut reports a directory if a rule leaves out content that the last backup contains.
-func (r *run) newlyLeftOut(path string, previous []tree.Entry) {
+// reportIfNewlyLeftOut reports a directory if a rule leaves out content that the last backup contains.
+func (r *run) reportIfNewlyLeftOut(path string, previous []tree.Entry) {
 	if len(previous) > 0 {
 		r.log.LeftOut(path)
 	}
@@ -472,7 +472,7 @@ func (s *scanner) include(n *dirNode, slot int, old *tree.Entry) error {
 	dev := e.Device
 	e.Device = 0
 	if e.Flags&tree.Linked != 0 {
-		e.Device = s.device(dev, tree.Join(n.path, e.Name))
+		e.Device = s.stableDeviceID(dev, tree.Join(n.path, e.Name))
 	}
 
 	if e.InCloud {
@@ -543,7 +543,7 @@ func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *
 
 	// The directory was deleted a moment ago, unless it is a mount point that is out of reach.
 	if errors.Is(err, fs.ErrNotExist) {
-		if !s.mustStay(old) {
+		if !s.isKeptMount(old) {
 			*e = tree.Entry{}
 			return nil
 		}
@@ -558,7 +558,7 @@ func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *
 		return dir.Close()
 	}
 
-	child.dev = automounted(n, dir, e, dev)
+	child.dev = deviceAfterOpen(n, dir, e, dev)
 	if child.dev != n.dev {
 		child.volume = s.volumeOf(child.path, dir)
 	}
@@ -597,7 +597,7 @@ func (s *scanner) scanFile(n *dirNode, slot int, e *tree.Entry, old *tree.Entry)
 	n.volume.round.Count(e.Size)
 
 	same := old != nil && s.unchanged(e, old) && s.sameLogs(n, e.Name)
-	if same && !n.due(e) {
+	if same && !n.dueForReread(e) {
 		s.unchangedFiles.Add(1)
 		reuse(e, old)
 		s.doneFiles.Add(1)
@@ -651,7 +651,7 @@ func sameMeta(e, old *tree.Entry) bool {
 // unchanged reports whether a file looks the same as in old, and the repository still has its content. Device numbers
 // do not count, because they change on overlayfs, in btrfs snapshots, and when a disk is plugged in again.
 func (r *run) unchanged(e, old *tree.Entry) bool {
-	return e.Size == old.Size && sameMeta(e, old) && r.stored(old)
+	return e.Size == old.Size && sameMeta(e, old) && r.isStored(old)
 }
 
 // scanSpecial adds an entry without content: a symlink, device or FIFO.

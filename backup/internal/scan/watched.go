@@ -13,8 +13,8 @@ type watchedDir struct {
 	path   string
 }
 
-// ask calls fn, which waits for the source. name is the entry that fn reads, or "" for the directory itself.
-func (d watchedDir) ask(name string, fn func()) {
+// watchCall calls fn, which waits for the source. name is the entry that fn reads, or "" for the directory itself.
+func (d watchedDir) watchCall(name string, fn func()) {
 	d.run.watch(func() string {
 		if name == "" {
 			return d.path
@@ -24,27 +24,27 @@ func (d watchedDir) ask(name string, fn func()) {
 }
 
 func (d watchedDir) Names() (names []string, err error) {
-	d.ask("", func() { names, err = d.source.Names() })
+	d.watchCall("", func() { names, err = d.source.Names() })
 	return names, err
 }
 
 func (d watchedDir) Stat(name string, e *tree.Entry) (err error) {
-	d.ask(name, func() { err = d.source.Stat(name, e) })
+	d.watchCall(name, func() { err = d.source.Stat(name, e) })
 	return err
 }
 
 func (d watchedDir) Details(name string, e *tree.Entry) (err error) {
-	d.ask(name, func() { err = d.source.Details(name, e) })
+	d.watchCall(name, func() { err = d.source.Details(name, e) })
 	return cmp.Or(err, e.FitXattrs())
 }
 
 func (d watchedDir) Dir(name string) (sub tree.SourceDir, err error) {
-	d.ask(name, func() { sub, err = d.source.Dir(name) })
+	d.watchCall(name, func() { sub, err = d.source.Dir(name) })
 	return watchedDir{sub, d.run, tree.Join(d.path, name)}, err
 }
 
 func (d watchedDir) File(name string) (f tree.SourceFile, err error) {
-	d.ask(name, func() { f, err = d.source.File(name) })
+	d.watchCall(name, func() { f, err = d.source.File(name) })
 	return watchedFile{f, d, name}, err
 }
 
@@ -57,29 +57,29 @@ type watchedFile struct {
 }
 
 func (f watchedFile) Read(b []byte) (n int, err error) {
-	f.dir.ask(f.name, func() { n, err = f.SourceFile.Read(b) })
+	f.dir.watchCall(f.name, func() { n, err = f.SourceFile.Read(b) })
 	return n, err
 }
 
 func (f watchedFile) Stat(e *tree.Entry) (err error) {
-	f.dir.ask(f.name, func() { err = f.SourceFile.Stat(e) })
+	f.dir.watchCall(f.name, func() { err = f.SourceFile.Stat(e) })
 	return err
 }
 
 func (f watchedFile) Details(e *tree.Entry) (err error) {
-	f.dir.ask(f.name, func() { err = f.SourceFile.Details(e) })
+	f.dir.watchCall(f.name, func() { err = f.SourceFile.Details(e) })
 	return cmp.Or(err, e.FitXattrs())
 }
 
 func (f watchedFile) Close() (err error) {
-	f.dir.ask(f.name, func() { err = f.SourceFile.Close() })
+	f.dir.watchCall(f.name, func() { err = f.SourceFile.Close() })
 	return err
 }
 
 // Holes implements [sparse]. A source that does not know its holes has none.
 func (f watchedFile) Holes(size int64) (holes []tree.Hole, err error) {
 	if s, ok := f.SourceFile.(sparse); ok {
-		f.dir.ask(f.name, func() { holes, err = s.Holes(size) })
+		f.dir.watchCall(f.name, func() { holes, err = s.Holes(size) })
 	}
 	return holes, err
 }

@@ -115,7 +115,7 @@ func (s *Store) Confirm(ctx context.Context) error {
 		case lost[i] && isPack:
 			s.lost[w.name] = true
 		case lost[i]:
-			delete(s.covered, w.name)
+			delete(s.indexes, w.name)
 		}
 	}
 	s.updateStates()

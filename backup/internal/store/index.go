@@ -73,8 +73,8 @@ func (s *Store) ListNames(ctx context.Context, dir string) (names []pack.Name, e
 	return names, err
 }
 
-// refreshes is how often ListIndex lists the index objects before it gives up.
-const refreshes = 5
+// maxIndexListings is how often ListIndex lists the index objects before it gives up.
+const maxIndexListings = 5
 
 // Refresh updates the table from the index objects in the backend. A pack that no index object describes any more
 // counts as lost. Refresh logs and skips an index object that does not open. If only this object describes a chunk, the
@@ -94,7 +94,7 @@ func (s *Store) Refresh(ctx context.Context) error {
 // gone. The caller holds s.refreshing.
 func (s *Store) refresh(ctx context.Context) error {
 	// This must precede the listing, which may lack index objects that are written meanwhile.
-	known := s.renew()
+	known := s.renewTableIfNeeded()
 
 	admit := func(name pack.Name, index *pack.Index, err error) error {
 		s.mu.Lock()
@@ -105,7 +105,7 @@ func (s *Store) refresh(ctx context.Context) error {
 		}
 		delete(s.broken, name)
 		known[name] = true
-		s.admit(name, index)
+		s.loadOrSkim(name, index)
 		return nil
 	}
 
@@ -136,7 +136,7 @@ func (s *Store) dropUnlisted(known map[pack.Name]bool, listed map[pack.Name]upst
 		}
 		unconfirmed := slices.ContainsFunc(s.written, func(w written) bool { return w.name == name })
 		if !unconfirmed {
-			delete(s.covered, name)
+			delete(s.indexes, name)
 			delete(s.skimmed, name)
 		}
 	}
@@ -154,23 +154,24 @@ func (s *Store) mustExpand(object pack.Name) bool {
 func (s *Store) noteBroken(object pack.Name, err error) {
 	s.log.Warn("an index object cannot be used", zap.String("object", object.String()), zap.Error(err))
 	s.broken[object] = err
-	delete(s.covered, object)
+	delete(s.indexes, object)
 	delete(s.skimmed, object)
 }
 
-var errRestless = fmt.Errorf("reading %s: it changes faster than it can be read: %w", IndexDir, upstream.ErrUnavailable)
+var errIndexKeepsChanging = fmt.Errorf("reading %s: it changes faster than it can be read: %w",
+	IndexDir, upstream.ErrUnavailable)
 
 // ListIndex calls fn with the index objects in the backend. If fn returns ErrNotExist, because an index object was
 // deleted before fn could read it, ListIndex lists again and repeats the call.
 func (s *Store) ListIndex(ctx context.Context, fn func(map[pack.Name]upstream.Info) error) error {
-	for attempt := 1; attempt <= refreshes; attempt++ {
+	for attempt := 1; attempt <= maxIndexListings; attempt++ {
 		listed := make(map[pack.Name]upstream.Info)
 		if err := s.List(ctx, IndexDir, func(n pack.Name, i upstream.Info) { listed[n] = i }); err != nil {
 			return err
 		}
 
 		// After so many attempts, the backend probably still lists deleted objects.
-		if attempt == refreshes {
+		if attempt == maxIndexListings {
 			if err := s.dropDeleted(ctx, listed); err != nil {
 				return err
 			}
@@ -181,7 +182,7 @@ func (s *Store) ListIndex(ctx context.Context, fn func(map[pack.Name]upstream.In
 			return err
 		}
 	}
-	return errRestless
+	return errIndexKeepsChanging
 }
 
 // dropDeleted removes the objects that do not exist from a list. If the table then lacks some chunks, a writer stores
@@ -198,10 +199,10 @@ func (s *Store) dropDeleted(ctx context.Context, listed map[pack.Name]upstream.I
 	return nil
 }
 
-// renew returns the index objects that the table contains. It first empties the table if it is damaged, or if at least
-// half of its packs (and at least 1000) are in no index object any more. A table never forgets a pack, so only a new
-// table frees their memory.
-func (s *Store) renew() map[pack.Name]bool {
+// renewTableIfNeeded returns the index objects that the table contains. It first empties the table if it is damaged, or
+// if at least half of its packs (and at least 1000) are in no index object any more. A table never forgets a pack, so
+// only a new table frees their memory.
+func (s *Store) renewTableIfNeeded() map[pack.Name]bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -209,7 +210,7 @@ func (s *Store) renew() map[pack.Name]bool {
 	if s.table.Broken() || gone >= max(1000, s.table.Packs()/2) {
 		s.losses++
 		s.table = s.newTable()
-		clear(s.covered)
+		clear(s.indexes)
 		clear(s.skimmed)
 
 		// A running reader relies on the packs that it has located, so the new table must not skim any of them.
@@ -220,7 +221,7 @@ func (s *Store) renew() map[pack.Name]bool {
 	}
 
 	known := make(map[pack.Name]bool)
-	for n := range s.covered {
+	for n := range s.indexes {
 		known[n] = true
 	}
 	return known
@@ -269,13 +270,13 @@ func parseIndex(name pack.Name, payload []byte) (*pack.Index, error) {
 	return index, nil
 }
 
-// cover adds the packs of an index object to the table. The caller holds s.mu.
-func (s *Store) cover(object pack.Name, x *pack.Index) {
+// loadIndex adds the packs of an index object to the table. The caller holds s.mu.
+func (s *Store) loadIndex(object pack.Name, x *pack.Index) {
 	packs := make([]int, len(x.Manifests))
 	for i, manifest := range x.Manifests {
 		packs[i] = s.add(manifest)
 	}
-	s.covered[object] = packs
+	s.indexes[object] = packs
 	delete(s.skimmed, object)
 }
 
@@ -291,7 +292,7 @@ func (s *Store) add(manifest *pack.Manifest) int {
 // pending. The caller holds s.mu.
 func (s *Store) updateStates() (undescribed int) {
 	described := make([]bool, s.table.Packs())
-	for _, packs := range s.covered {
+	for _, packs := range s.indexes {
 		for _, n := range packs {
 			described[n] = true
 		}
@@ -411,7 +412,7 @@ func (s *Store) PutIndex(ctx context.Context, x *pack.Index) (last pack.Name, se
 		size := int64(len(sealed))
 
 		s.mu.Lock()
-		s.cover(name, part)
+		s.loadIndex(name, part)
 		s.written = append(s.written, written{object: IndexDir + name.String(), size: size, name: name})
 		s.mu.Unlock()
 

@@ -341,7 +341,7 @@ func (s *Store) chunkElsewhere(ctx context.Context, id chunk.ID, damaged pack.Na
 			return nil, err
 		}
 
-		at, ok := s.best(id, func(at Location) bool { return !slices.Contains(tried, at.Name) })
+		at, ok := s.bestLocation(id, func(at Location) bool { return !slices.Contains(tried, at.Name) })
 		if !ok && s.isTableBroken() {
 			return nil, table.ErrDamaged
 		}
@@ -383,8 +383,8 @@ func (s *Store) noteLoss(ctx context.Context, n pack.Name) error {
 	return nil
 }
 
-// best returns the best of those locations of a chunk that ok accepts. It calls ok with s.mu held.
-func (s *Store) best(id chunk.ID, ok func(Location) bool) (Location, bool) {
+// bestLocation returns the best of those locations of a chunk that ok accepts. It calls ok with s.mu held.
+func (s *Store) bestLocation(id chunk.ID, ok func(Location) bool) (Location, bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for _, l := range s.table.All(id) {
@@ -434,7 +434,7 @@ func (s *Store) Has(id chunk.ID, except map[pack.Name]bool) bool {
 func (s *Store) Verify(ctx context.Context, id chunk.ID, except map[pack.Name]bool) error {
 	counts := func(at Location) bool { return s.table.State(at.Pack) == table.Valid && !except[at.Name] }
 	for {
-		at, ok := s.best(id, counts)
+		at, ok := s.bestLocation(id, counts)
 		if !ok {
 			return nil
 		}

@@ -24,7 +24,7 @@ func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, en
 	// cached, so there is no request to save.
 	farFromStart := off > max(end/4, aheadBytes/4)
 	if farFromStart || (off > 0 && s.opened(n)) {
-		return s.openAlone(ctx, n, size, off, end)
+		return s.openRangeOnly(ctx, n, size, off, end)
 	}
 
 	name := PackName(n)
@@ -35,13 +35,13 @@ func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, en
 	}
 	if _, err := io.CopyN(io.Discard, body, off); err != nil {
 		body.Close()
-		return s.openAlone(ctx, n, size, off, end)
+		return s.openRangeOnly(ctx, n, size, off, end)
 	}
 	return body, nil
 }
 
-// openAlone is like OpenRange, but requests only the range and, if necessary, the header of the pack.
-func (s *Store) openAlone(ctx context.Context, n pack.Name, size uint32, off, end int64) (io.ReadCloser, error) {
+// openRangeOnly is like OpenRange, but requests only the range and, if necessary, the header of the pack.
+func (s *Store) openRangeOnly(ctx context.Context, n pack.Name, size uint32, off, end int64) (io.ReadCloser, error) {
 	o, err := s.object(ctx, n, size)
 	if err != nil {
 		return nil, err

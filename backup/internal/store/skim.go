@@ -57,17 +57,17 @@ func (s *Store) Skim(ctx context.Context) error {
 	return s.refresh(ctx)
 }
 
-// admit adds a new index object to the table. If the table is half full and skimming is allowed, it keeps only
+// loadOrSkim adds a new index object to the table. If the table is half full and skimming is allowed, it keeps only
 // summaries of the object. The caller holds s.refreshing and s.mu.
-func (s *Store) admit(object pack.Name, x *pack.Index) {
+func (s *Store) loadOrSkim(object pack.Name, x *pack.Index) {
 	// The other half of the table's memory is for the manifests that expand adds.
 	if s.loadsAll || s.table.Len() < s.format.InMemory/2 {
-		s.cover(object, x)
+		s.loadIndex(object, x)
 		return
 	}
 
 	// The object counts as known, although none of its packs is in the table yet.
-	s.covered[object] = nil
+	s.indexes[object] = nil
 	s.skimmed[object] = summarize(x, s.format.InMemory/32)
 }
 
@@ -84,8 +84,8 @@ func (s *Store) expand(ctx context.Context, id chunk.ID) error {
 		if !errors.Is(err, report.ErrNotExist) {
 			return err
 		}
-		if try == refreshes {
-			return errRestless
+		if try == maxIndexListings {
+			return errIndexKeepsChanging
 		}
 
 		// A prune has merged the index object into a newer one.
@@ -106,7 +106,7 @@ func (s *Store) expandOnce(ctx context.Context, id chunk.ID) error {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			delete(s.skimmed, n)
-			delete(s.covered, n)
+			delete(s.indexes, n)
 		}
 		return payload, err
 	}
@@ -144,7 +144,7 @@ func (s *Store) expandObject(object pack.Name, x *pack.Index, id chunk.ID) {
 			continue
 		}
 		for _, manifest := range x.Manifests[m.from:m.end] {
-			s.covered[object] = append(s.covered[object], s.add(manifest))
+			s.indexes[object] = append(s.indexes[object], s.add(manifest))
 		}
 	}
 	s.skimmed[object] = rest

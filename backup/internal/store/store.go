@@ -76,8 +76,8 @@ type Store struct {
 	// mu protects the fields of this group.
 	mu      sync.RWMutex
 	table   *table.Table
-	covered map[pack.Name][]int     // index objects in the table, with the numbers of their packs
-	skimmed map[pack.Name][]summary // the manifests of covered index objects that the table lacks; see skim.go
+	indexes map[pack.Name][]int     // index objects in the table, with the numbers of their packs
+	skimmed map[pack.Name][]summary // the manifests of these index objects that the table lacks; see skim.go
 	broken  map[pack.Name]error     // index objects that did not open
 	removed nameSet                 // packs and snapshots that tombstones name
 	lost    map[pack.Name]bool      // see MarkLost
@@ -143,7 +143,7 @@ func Open(c Config) (_ *Store, err error) {
 		log:      cmp.Or(c.Log, zap.NewNop()),
 		format:   cmp.Or(c.Format, DefaultFormat),
 		secret:   c.Keys.DeriveShared("backup chunks v1"),
-		covered:  make(map[pack.Name][]int),
+		indexes:  make(map[pack.Name][]int),
 		skimmed:  make(map[pack.Name][]summary),
 		broken:   make(map[pack.Name]error),
 		lost:     make(map[pack.Name]bool),

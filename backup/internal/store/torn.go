@@ -105,9 +105,9 @@ func (s *Store) RepairForBackup(ctx context.Context) (written bool, err error) {
 }
 
 // repairTorn writes each torn document again, and reports whether it has written any. It stops at the first error,
-// unless the error concerns only one document, and mayBreak allows this document to stay torn.
+// unless the error concerns only one document, and mayStayTorn allows this document to stay torn.
 func (s *Store) repairTorn(
-	ctx context.Context, mayBreak func(object string, n pack.Name) bool,
+	ctx context.Context, mayStayTorn func(object string, n pack.Name) bool,
 ) (written bool, err error) {
 	s.mu.Lock()
 	torn := maps.Clone(s.torn)
@@ -118,7 +118,7 @@ func (s *Store) repairTorn(
 		switch {
 		case err == nil:
 			written = written || repaired
-		case concernsObject(ctx, err) && mayBreak(object, n):
+		case concernsObject(ctx, err) && mayStayTorn(object, n):
 			s.log.Warn("a torn document cannot be written again", zap.String("object", object), zap.Error(err))
 		case isMediaError(err):
 			return written, errhint.With(fmt.Errorf("mending %s: %w", object, err), checkDisk)

@@ -44,7 +44,7 @@ func (w *Writer) Tree(id chunk.ID, node []byte) error {
 	if len(t.raw) > 0 && len(t.raw)+len(node) > w.store.format.Segment {
 		t.compress()
 		if t.bytes >= treePackSize {
-			if err := t.ship(w); err != nil {
+			if err := t.uploadAsPack(w); err != nil {
 				return err
 			}
 		}
@@ -73,20 +73,20 @@ func (t *treeBuffer) compress() {
 	t.raw = t.raw[:0]
 }
 
-// ship puts the compressed segments into a new pack, and gives the pack to a sender.
-func (t *treeBuffer) ship(w *Writer) error {
+// uploadAsPack puts the compressed segments into a new pack, and gives the pack to a sender.
+func (t *treeBuffer) uploadAsPack(w *Writer) error {
 	ready := t.ready
 	t.ready = nil
 	t.bytes = 0
 
-	p, err := w.take()
+	p, err := w.awaitEmptyPack()
 	if err != nil {
 		return err
 	}
 	for _, x := range ready {
 		p.add(x.seg, x.body)
 	}
-	return w.ship(p)
+	return w.queueUpload(p)
 }
 
 // flush adds the remaining segments to the open pack of file data. If they do not fit, they get a new pack.
@@ -99,7 +99,7 @@ func (t *treeBuffer) flush(w *Writer) error {
 	room := w.current == nil || w.current.size+t.bytes <= w.store.format.PackSize
 	w.mu.Unlock()
 	if !room {
-		return t.ship(w)
+		return t.uploadAsPack(w)
 	}
 
 	for _, x := range t.ready {

@@ -263,7 +263,7 @@ func (w *Writer) append(seg pack.Segment, body []byte) error {
 		}
 
 		if full != nil {
-			if err := w.ship(full); err != nil {
+			if err := w.queueUpload(full); err != nil {
 				return err
 			}
 		}
@@ -290,7 +290,7 @@ func (w *Writer) tryAppend(seg pack.Segment, body []byte) (added bool, full *ope
 
 // open begins a new pack, unless another worker has done so.
 func (w *Writer) open() error {
-	p, err := w.take()
+	p, err := w.awaitEmptyPack()
 	if err != nil {
 		return err
 	}
@@ -304,8 +304,8 @@ func (w *Writer) open() error {
 	return nil
 }
 
-// take waits for a free buffer and begins a pack with it.
-func (w *Writer) take() (*openPack, error) {
+// awaitEmptyPack waits for a free buffer and begins a pack with it.
+func (w *Writer) awaitEmptyPack() (*openPack, error) {
 	select {
 	case buf := <-w.free:
 		return w.store.newPack(buf), nil
@@ -314,8 +314,8 @@ func (w *Writer) take() (*openPack, error) {
 	}
 }
 
-// ship waits until a sender takes the pack.
-func (w *Writer) ship(p *openPack) error {
+// queueUpload waits until a sender takes the pack.
+func (w *Writer) queueUpload(p *openPack) error {
 	w.uploading.add(1)
 	select {
 	case w.full <- p:
@@ -339,7 +339,7 @@ func (w *Writer) flush() error {
 	if p == nil || len(p.manifest.Segments) == 0 {
 		return nil
 	}
-	return w.ship(p)
+	return w.queueUpload(p)
 }
 
 // send is the loop of a sender. It seals and uploads each full pack, and frees its buffer. When enough packs are

@@ -24,9 +24,9 @@ const (
 // Processes append to the file or delete it, but never change it. They do not trust it: a block counts only if it
 // equals the block that the process has made from the index.
 type blockFile struct {
-	file  *os.File
-	found map[pack.Name]int64 // offsets of the blocks that were in the file when it was opened
-	torn  error               // why a write has failed; the next process could not find blocks after it
+	file     *os.File
+	found    map[pack.Name]int64 // offsets of the blocks that were in the file when it was opened
+	writeErr error               // why a write has failed; the next process could not find blocks after it
 }
 
 // openBlockFile opens the file at path. If it is missing or damaged, openBlockFile begins a new one.
@@ -83,19 +83,19 @@ func (f *blockFile) scan() error {
 	return nil
 }
 
-// keep returns the offset of a block. It appends the block unless the file has it.
-func (f *blockFile) keep(name pack.Name, block []byte) (int64, error) {
+// findOrAppend returns the offset of a block. It appends the block unless the file has it.
+func (f *blockFile) findOrAppend(name pack.Name, block []byte) (int64, error) {
 	if at, ok := f.found[name]; ok && f.has(at, block) {
 		return at, nil
 	}
-	if f.torn != nil {
-		return 0, f.torn
+	if f.writeErr != nil {
+		return 0, f.writeErr
 	}
 
 	b := append(make([]byte, 0, headerSize+len(block)), name[:]...)
 	b = appendChecksum(appendNumbers(b, uint32(len(block))), headerSize, 0)
 	if _, err := f.file.Write(append(b, block...)); err != nil {
-		f.torn = err
+		f.writeErr = err
 		return 0, err
 	}
 
@@ -130,7 +130,7 @@ func appendChecksum(b []byte, size int, seed uint32) []byte {
 // checksumFits verifies a row that appendChecksum has completed.
 func checksumFits(row []byte, seed uint32) bool {
 	end := len(row) - crc32.Size
-	return crc32.Update(seed, castagnoli, row[:end]) == number(row[end:], 0)
+	return crc32.Update(seed, castagnoli, row[:end]) == numberAt(row[end:], 0)
 }
 
 // appendNumbers appends numbers of four bytes each.
@@ -141,5 +141,5 @@ func appendNumbers(b []byte, numbers ...uint32) []byte {
 	return b
 }
 
-// number returns number i of those that appendNumbers has written.
-func number(b []byte, i int) uint32 { return binary.LittleEndian.Uint32(b[4*i:]) }
+// numberAt returns number i of those that appendNumbers has written.
+func numberAt(b []byte, i int) uint32 { return binary.LittleEndian.Uint32(b[4*i:]) }

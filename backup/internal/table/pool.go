@@ -67,7 +67,7 @@ func newPool(c Config) *pool {
 }
 
 // seed returns the seed for the checksum of the row at an offset of a block. So a row fits nowhere else.
-func seed(name pack.Name, offset int) uint32 { return number(name[:], 0) + uint32(offset) }
+func seed(name pack.Name, offset int) uint32 { return numberAt(name[:], 0) + uint32(offset) }
 
 // encode returns the block of a pack.
 func encode(r *pack.Manifest) []byte {
@@ -130,7 +130,7 @@ func (p *pool) add(r *pack.Manifest) *entry {
 	}
 
 	p.makeRoom(p.chunks + r.Len())
-	p.link(p.chunks, block[:r.Len()*chunkSize])
+	p.insertChunks(p.chunks, block[:r.Len()*chunkSize])
 	p.packs = append(p.packs, e)
 	p.firsts = append(p.firsts, uint32(p.chunks))
 	p.byName[r.Name] = e
@@ -148,7 +148,7 @@ func (p *pool) spill(e *entry) {
 		p.file = file
 	}
 
-	at, err := p.file.keep(e.name, e.block)
+	at, err := p.file.findOrAppend(e.name, e.block)
 	if err != nil {
 		return
 	}
@@ -168,13 +168,14 @@ func (p *pool) makeRoom(chunks int) {
 	for n, e := range p.packs {
 		// After an error, the pool is broken.
 		if rows, err := p.chunkRows(e); err == nil {
-			p.link(int(p.firsts[n]), rows)
+			p.insertChunks(int(p.firsts[n]), rows)
 		}
 	}
 }
 
-// home returns the slot where the search for an id begins. Ids are keyed hashes, so nobody can choose ids that collide.
-func (p *pool) home(id []byte) int {
+// homeSlot returns the slot where the search for an id begins. Ids are keyed hashes, so nobody can choose ids that
+// collide.
+func (p *pool) homeSlot(id []byte) int {
 	// The upper half of the product maps the first 8 bytes evenly to a slot, without a division.
 	slot, _ := bits.Mul64(binary.LittleEndian.Uint64(id), uint64(len(p.slots)))
 	return int(slot)
@@ -188,11 +189,11 @@ func (p *pool) next(i int) int {
 	return i + 1
 }
 
-// link inserts the chunks of one pack into the hash table. rows are their rows, and n is the number of the first chunk
-// in the pool. A slot gets the number plus one, because 0 means that it is free.
-func (p *pool) link(n int, rows []byte) {
+// insertChunks inserts the chunks of one pack into the hash table. rows are their rows, and n is the number of the
+// first chunk in the pool. A slot gets the number plus one, because 0 means that it is free.
+func (p *pool) insertChunks(n int, rows []byte) {
 	for row := range slices.Chunk(rows, chunkSize) {
-		i := p.home(row)
+		i := p.homeSlot(row)
 		for p.slots[i] != 0 {
 			i = p.next(i)
 		}
@@ -206,7 +207,7 @@ func (p *pool) link(n int, rows []byte) {
 func (p *pool) each(id chunk.ID, fn func(e *entry, n int, row []byte)) {
 	p.mu.RLock()
 	defer p.mu.RUnlock()
-	for i := p.home(id[:]); p.slots[i] != 0; i = p.next(i) {
+	for i := p.homeSlot(id[:]); p.slots[i] != 0; i = p.next(i) {
 		if p.tags[i] != id[tagByte] {
 			continue
 		}

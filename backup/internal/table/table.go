@@ -119,11 +119,11 @@ func (t *Table) Pack(n int) (Info, error) {
 	info := Info{Name: p.name, Size: p.size}
 	for b := range slices.Chunk(rows, segmentSize) {
 		info.Segments = append(info.Segments, SegmentInfo{
-			Off:        number(b, 0),
-			Stored:     number(b, 1),
-			Plain:      number(b, 2),
-			Tree:       number(b, 3)&flagTree != 0,
-			Compressed: number(b, 3)&flagCompressed != 0,
+			Off:        numberAt(b, 0),
+			Stored:     numberAt(b, 1),
+			Plain:      numberAt(b, 2),
+			Tree:       numberAt(b, 3)&flagTree != 0,
+			Compressed: numberAt(b, 3)&flagCompressed != 0,
 		})
 	}
 	return info, nil
@@ -177,10 +177,10 @@ func (t *Table) loc(n, i int, row []byte) Loc {
 	b := row[idSize:]
 	return Loc{
 		Pack:    n,
-		Segment: int(number(b, 0)),
-		Off:     number(b, 1),
-		Len:     number(b, 2),
-		Stored:  number(b, 3),
+		Segment: int(numberAt(b, 0)),
+		Off:     numberAt(b, 1),
+		Len:     numberAt(b, 2),
+		Stored:  numberAt(b, 3),
 		Slot:    int(t.packs[n].first) + i,
 	}
 }
