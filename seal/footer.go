@@ -23,8 +23,8 @@ const (
 // ErrTooLarge means that attributes do not fit into a footer or an envelope.
 var ErrTooLarge = errors.New("attributes are too large")
 
-// footerFor returns the size of a footer with a record of n bytes.
-func footerFor(n int) int {
+// footerSizeFor returns the size of a footer with a record of n bytes.
+func footerSizeFor(n int) int {
 	units := (footerSalt + n + tagSize + footerUnit - 1) / footerUnit
 	return units*footerUnit + tailSize
 }
@@ -35,7 +35,7 @@ func FooterSize(r Record) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	return footerFor(len(b)), nil
+	return footerSizeFor(len(b)), nil
 }
 
 // Footer seals the footer of an object. parts are in the order of their numbers. For an object of one part, pass the
@@ -69,7 +69,7 @@ func (o *ObjectKey) sealFooter(r Record, partSalt []byte) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("footer: %w", err)
 	}
-	size := footerFor(len(plain))
+	size := footerSizeFor(len(plain))
 	if size > o.maxFooter() {
 		return nil, fmt.Errorf("footer of %d bytes, at most %d: %w", size, o.maxFooter(), ErrTooLarge)
 	}
@@ -152,7 +152,7 @@ func (o *ObjectKey) openFooter(footer []byte, partSalt [32]byte) (Record, error)
 	if len(record.Parts) != parts || listsParts != o.header.isMultipart() {
 		return Record{}, fmt.Errorf("count of parts: %w", ErrCorrupt)
 	}
-	if footerFor(recordSize) != size {
+	if footerSizeFor(recordSize) != size {
 		return Record{}, fmt.Errorf("footer padding: %w", ErrCorrupt)
 	}
 	return record, nil

@@ -24,8 +24,8 @@ type RetryPolicy struct {
 // [LongTask].
 const DefaultRetries = 5
 
-// outage is how long a long task waits for a backend that has answered before. A router restarts in this time.
-const outage = 5 * time.Minute
+// maxOutage is how long a long task waits for a backend that has answered before. A router restarts in this time.
+const maxOutage = 5 * time.Minute
 
 // longKey is the key of a [sync.Map] in a context. It contains the *RetryPolicy of each backend that has answered.
 type longKey struct{}
@@ -148,7 +148,7 @@ func (p *RetryPolicy) waitsOutOutage(ctx context.Context, firstFailure time.Time
 	}
 
 	// The task waits once, not once for each request.
-	if time.Since(firstFailure) >= outage {
+	if time.Since(firstFailure) >= maxOutage {
 		answered.Delete(p)
 	}
 	_, hasAnswered := answered.Load(p)

@@ -8,9 +8,9 @@ import (
 	"io"
 )
 
-// progress is the number of bytes after which a broken download does not count as a failed attempt. Some networks cut
-// every long answer.
-const progress = 64 << 10
+// minProgress is the number of bytes after which a broken download does not count as a failed attempt. Some networks
+// cut every long answer.
+const minProgress = 64 << 10
 
 // Opener makes one attempt of [Backend.Get].
 type Opener func(off, n int64) (io.ReadCloser, Info, error)
@@ -87,7 +87,7 @@ func (d *download) resume(cause error) error {
 	}
 
 	// Only breaks without progress between them count towards the limit of retries.
-	if d.off-d.from >= progress {
+	if d.off-d.from >= minProgress {
 		d.breaks = 0
 	}
 	d.breaks++

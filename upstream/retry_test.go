@@ -50,7 +50,7 @@ func TestLong(t *testing.T) {
 		for i, tt := range []struct {
 			p          *RetryPolicy
 			away, wait time.Duration
-		}{{other, time.Minute, 0}, {known, 4 * time.Minute, 4 * time.Minute}, {known, time.Hour, outage}, {known, time.Minute, 0}} {
+		}{{other, time.Minute, 0}, {known, 4 * time.Minute, 4 * time.Minute}, {known, time.Hour, maxOutage}, {known, time.Minute, 0}} {
 			began := time.Now()
 			err := tt.p.Do(LongTask(task), RetryAlways, func() error {
 				if time.Since(began) < tt.away {

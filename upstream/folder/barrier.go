@@ -10,8 +10,8 @@ import (
 	"coffer/upstream/layout"
 )
 
-// A file system without a journal, such as FAT, is called fragile here. To survive a cut, which is a power failure or
-// an unplugged disk, it needs two things that ext4 does not need.
+// A cut is a power failure or an unplugged disk. To survive it, a file system without a journal, such as FAT, needs two
+// things that ext4 does not need.
 //
 // First, a barrier. It stores the size of a renamed file only with a flush of the whole file system. That is slow, so
 // an object with [upstream.PutOptions.Deferred] waits for the flush of the next other change.
@@ -25,7 +25,7 @@ import (
 func (f *Backend) barrier() error {
 	f.flushing.Lock()
 	defer f.flushing.Unlock()
-	if !f.fragile || f.flushed.Swap(true) {
+	if !f.noJournal || f.flushed.Swap(true) {
 		return nil
 	}
 
@@ -40,7 +40,7 @@ func (f *Backend) barrier() error {
 // can damage it, and the kernel then makes the whole disk read-only. No order of calls prevents this.
 func (f *Backend) CreateFolders(ctx context.Context, names []string) (err error) {
 	defer explain(&err, "creating folders")
-	if !f.fragile {
+	if !f.noJournal {
 		return nil
 	}
 
@@ -59,16 +59,16 @@ func (f *Backend) CreateFolders(ctx context.Context, names []string) (err error)
 
 // syncTmp makes the allocation of clusters durable, and also the names that have left .coffer/tmp.
 func (f *Backend) syncTmp() error {
-	if !f.fragile {
+	if !f.noJournal {
 		return nil
 	}
 	return durable.SyncNames(f.tmp)
 }
 
-// hold keeps the clusters of the file at p allocated until release is called, even if the file loses its name.
-func (f *Backend) hold(p string) (release func()) {
+// holdClusters keeps the clusters of the file at p allocated until release is called, even if the file loses its name.
+func (f *Backend) holdClusters(p string) (release func()) {
 	// FUSE would rename an open file to a hidden name, which a cut leaves behind.
-	if !f.fragile || durable.OnFUSE(f.tmp) {
+	if !f.noJournal || durable.OnFUSE(f.tmp) {
 		return func() {}
 	}
 
@@ -82,11 +82,11 @@ func (f *Backend) hold(p string) (release func()) {
 
 // discard removes a file or a folder that is no object.
 func (f *Backend) discard(p string) error {
-	if !f.fragile {
+	if !f.noJournal {
 		return f.root.RemoveAll(p)
 	}
 
-	release := f.hold(p)
+	release := f.holdClusters(p)
 	defer release()
 	return errors.Join(f.root.RemoveAll(p), f.dirs.sync(path.Dir(p)))
 }

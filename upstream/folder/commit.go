@@ -79,7 +79,7 @@ func (f *Backend) commit(ctx context.Context, temp, name string, o upstream.PutO
 	}
 
 	// The new object may replace an old one, whose clusters must stay allocated until its name is durably gone.
-	release := f.hold(layout.Path(name))
+	release := f.holdClusters(layout.Path(name))
 	defer release()
 
 	// A concurrent Delete may remove the empty folder. Then the next attempt creates it again.
@@ -95,7 +95,7 @@ func (f *Backend) commit(ctx context.Context, temp, name string, o upstream.PutO
 			err = f.syncRenamed(d, o.Deferred)
 		}
 
-		dirIsGone := errors.Is(err, fs.ErrNotExist) && removed(d)
+		dirIsGone := errors.Is(err, fs.ErrNotExist) && isDeleted(d)
 		closeErr := d.Close()
 		if !dirIsGone {
 			return errors.Join(err, closeErr)
@@ -154,7 +154,7 @@ func (f *Backend) remove(p, name string) error {
 	if err := f.barrier(); err != nil {
 		return err
 	}
-	release := f.hold(p)
+	release := f.holdClusters(p)
 	defer release()
 
 	dir := path.Dir(p)
@@ -170,7 +170,7 @@ func (f *Backend) remove(p, name string) error {
 	}
 
 	// An empty folder is harmless, but its removal has no safe order on FAT.
-	if !f.fragile {
+	if !f.noJournal {
 		f.dirs.prune(dir)
 	}
 	return nil

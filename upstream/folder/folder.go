@@ -43,9 +43,9 @@ type Backend struct {
 
 	reserved atomic.Bool // the reserve is complete
 
-	fragile  bool        // the file system needs the steps in barrier.go
-	flushing sync.Mutex  // held during a barrier
-	flushed  atomic.Bool // no object was renamed since the last barrier began
+	noJournal bool        // the file system needs the steps in barrier.go
+	flushing  sync.Mutex  // held during a barrier
+	flushed   atomic.Bool // no object was renamed since the last barrier began
 }
 
 // Create opens the folder dir as a backend and first creates what is missing: dir, its
@@ -152,7 +152,7 @@ func (f *Backend) prepare(m mode) error {
 	if err != nil {
 		return err
 	}
-	f.fragile = durable.NeedsFlush(f.tmp)
+	f.noJournal = durable.NeedsFlush(f.tmp)
 
 	// If the lock file cannot be opened for writing, the folder can only be read, and needs no sweep.
 	_, err = f.locks.open(f.root)
@@ -222,7 +222,7 @@ func (f *Backend) Put(
 
 	// The first large object creates the reserve; see reserve.go.
 	if info.Size > leastReserve {
-		f.keepReserve()
+		f.ensureReserve()
 	}
 	return info, nil
 }

@@ -85,8 +85,8 @@ func (f *Backend) moveDurably(temp, dir, base string) error {
 	return errors.Join(f.syncRenamed(d, true), d.Close())
 }
 
-// upload reads what StartMultipart wrote.
-func (f *Backend) upload(id string) (upstream.Upload, map[string]string, error) {
+// readUpload reads what StartMultipart wrote.
+func (f *Backend) readUpload(id string) (upstream.Upload, map[string]string, error) {
 	if !isUploadID(id) {
 		return upstream.Upload{}, nil, fmt.Errorf("upload %.40q: %w", id, upstream.ErrNotExist)
 	}
@@ -106,9 +106,9 @@ func (f *Backend) upload(id string) (upstream.Upload, map[string]string, error) 
 	return upstream.Upload{Name: string(name), ID: id, Started: info.ModTime}, info.Meta, nil
 }
 
-// uploadOf is like [Backend.upload], but returns an error if the upload belongs to another object than name.
+// uploadOf is like [Backend.readUpload], but returns an error if the upload belongs to another object than name.
 func (f *Backend) uploadOf(name, id string) (map[string]string, error) {
-	upload, meta, err := f.upload(id)
+	upload, meta, err := f.readUpload(id)
 	if err != nil {
 		return nil, err
 	}
@@ -238,7 +238,7 @@ func (f *Backend) uploads(ctx context.Context, prefix string) ([]upstream.Upload
 	var uploads []upstream.Upload
 	for _, entry := range entries {
 		// An upload cannot be read if it has just begun or ended. If it was abandoned so, sweep removes it.
-		upload, _, err := f.upload(entry.Name())
+		upload, _, err := f.readUpload(entry.Name())
 		if errors.Is(err, upstream.ErrNotExist) || errors.Is(err, upstream.ErrDamaged) {
 			continue
 		}

@@ -31,7 +31,7 @@ func (f *Backend) putReserved(
 		return info, err
 	}
 
-	if !f.drawReserve(size) {
+	if !f.shrinkReserve(size) {
 		return info, err
 	}
 	if rewind() != nil {
@@ -40,9 +40,9 @@ func (f *Backend) putReserved(
 	return f.putPlain(ctx, name, body, size, o)
 }
 
-// drawReserve frees enough of the reserve to write size bytes and their folders. It reports false if
+// shrinkReserve frees enough of the reserve to write size bytes and their folders. It reports false if
 // there was no reserve.
-func (f *Backend) drawReserve(size int64) bool {
+func (f *Backend) shrinkReserve(size int64) bool {
 	file, err := f.root.OpenFile(layout.Reserve, os.O_RDWR, 0)
 	if err != nil {
 		return false
@@ -60,9 +60,9 @@ func (f *Backend) drawReserve(size int64) bool {
 	return errors.Join(file.Truncate(rest), file.Sync()) == nil
 }
 
-// keepReserve creates or enlarges the reserve if the disk has room. It ignores errors, because the folder
+// ensureReserve creates or enlarges the reserve if the disk has room. It ignores errors, because the folder
 // also works without a reserve until the disk is full.
-func (f *Backend) keepReserve() {
+func (f *Backend) ensureReserve() {
 	// Try only once, unless the reserve is used or does not fit yet.
 	if f.reserved.Swap(true) {
 		return

@@ -28,8 +28,8 @@ func (f *Backend) move(temp string, toDir *os.File, to string, absent bool) erro
 	return renameat(int(f.tmp.Fd()), temp, int(toDir.Fd()), to, absent)
 }
 
-// removed reports whether the open folder was deleted.
-func removed(d *os.File) bool {
+// isDeleted reports whether the open folder was deleted.
+func isDeleted(d *os.File) bool {
 	var st unix.Stat_t
 	return unix.Fstat(int(d.Fd()), &st) == nil && st.Nlink == 0
 }

@@ -39,8 +39,8 @@ func (f *Backend) move(temp string, toDir *os.File, to string, _ bool) error {
 	return f.root.Rename(filepath.Join(layout.Tmp, temp), filepath.Join(dir, to))
 }
 
-// removed reports whether the open folder was deleted.
-func removed(d *os.File) bool {
+// isDeleted reports whether the open folder was deleted.
+func isDeleted(d *os.File) bool {
 	_, err := os.Lstat(d.Name())
 	return errors.Is(err, fs.ErrNotExist)
 }

@@ -20,9 +20,9 @@ import (
 
 // These constants say how long a share may be silent. They do not limit the duration of a call.
 const (
-	patience      = 5 * time.Minute // a NAS or a router restarts in this time
-	firstPatience = time.Minute     // if the share has never answered; its disks spin up in this time
-	lastPatience  = 5 * time.Second // after the context of the call is done
+	patience       = 5 * time.Minute // a NAS or a router restarts in this time
+	firstPatience  = time.Minute     // if the share has never answered; its disks spin up in this time
+	cancelPatience = 5 * time.Second // after the context of the call is done
 )
 
 const (
@@ -42,15 +42,15 @@ type Guard struct {
 	onShare func() bool
 	probe   func() bool // reports whether the share has answered; it may hang
 
-	mu        sync.Mutex
-	shared    bool      // dir has been on a share; an unmounted share may still have open files
-	looked    time.Time // when onShare was last called
-	answered  bool      // the share has answered at least once
-	heard     time.Time // when the current silence began
-	running   int       // calls that have not returned, including abandoned calls
-	abandoned int
-	drained   chan struct{} // closed when abandoned becomes 0
-	probing   bool
+	mu           sync.Mutex
+	shared       bool      // dir has been on a share; an unmounted share may still have open files
+	mountsReadAt time.Time // when onShare was last called
+	answered     bool      // the share has answered at least once
+	silentSince  time.Time // when the current silence began
+	running      int       // calls that have not returned, including abandoned calls
+	abandoned    int
+	drained      chan struct{} // closed when abandoned becomes 0
+	probing      bool
 }
 
 // NewGuard returns a guard for the folder dir. While dir is not on a share, the guard only makes the calls. The same is
@@ -134,7 +134,7 @@ func (g *Guard) Answers() bool {
 	return answered && err == nil
 }
 
-// impatient returns a context that is done, so that a call waits only for lastPatience.
+// impatient returns a context that is done, so that a call waits only for cancelPatience.
 func impatient() context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -145,9 +145,9 @@ func impatient() context.Context {
 func (g *Guard) active() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.shared && time.Since(g.looked) >= mountsAge {
+	if !g.shared && time.Since(g.mountsReadAt) >= mountsAge {
 		g.shared = g.onShare()
-		g.looked = time.Now()
+		g.mountsReadAt = time.Now()
 	}
 	return g.shared
 }
@@ -175,7 +175,7 @@ func (g *Guard) admit() <-chan struct{} {
 
 	// Time in which nobody has asked the share does not count as silence.
 	if g.running == 0 {
-		g.heard = time.Now()
+		g.silentSince = time.Now()
 	}
 	g.running++
 	return nil
@@ -187,14 +187,14 @@ func (g *Guard) end(err error) {
 	defer g.mu.Unlock()
 	g.running--
 	if !errors.Is(err, upstream.ErrUnavailable) {
-		g.hear()
+		g.noteAnswer()
 	}
 }
 
-// hear records an answer of the share. The caller holds mu.
-func (g *Guard) hear() {
+// noteAnswer records an answer of the share. The caller holds mu.
+func (g *Guard) noteAnswer() {
 	g.answered = true
-	g.heard = time.Now()
+	g.silentSince = time.Now()
 }
 
 // abandon keeps new calls from beginning until release is called.
@@ -242,11 +242,11 @@ func (g *Guard) overdue(ctx context.Context) error {
 	limit := firstPatience
 	switch {
 	case ctx.Err() != nil:
-		limit = lastPatience
+		limit = cancelPatience
 	case g.answered:
 		limit = patience
 	}
-	if time.Since(g.heard) < limit {
+	if time.Since(g.silentSince) < limit {
 		return nil
 	}
 
@@ -270,7 +270,7 @@ func (g *Guard) startProbe() {
 		defer g.mu.Unlock()
 		g.probing = false
 		if answered {
-			g.hear()
+			g.noteAnswer()
 		}
 	}()
 }

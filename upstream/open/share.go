@@ -63,7 +63,7 @@ func (s *guardedFolder) Delete(ctx context.Context, name string) error {
 func (s *guardedFolder) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
-	return write(ctx, s.guard, body, func(body io.Reader) (upstream.Info, error) {
+	return guardedWrite(ctx, s.guard, body, func(body io.Reader) (upstream.Info, error) {
 		return s.folder.Put(ctx, name, body, size, o)
 	})
 }
@@ -100,7 +100,7 @@ func (s *guardedFolder) StartMultipart(ctx context.Context, name string, o upstr
 func (s *guardedFolder) PutPart(
 	ctx context.Context, name, id string, number int, body io.Reader, size int64,
 ) (string, error) {
-	return write(ctx, s.guard, body, func(body io.Reader) (string, error) {
+	return guardedWrite(ctx, s.guard, body, func(body io.Reader) (string, error) {
 		return s.folder.PutPart(ctx, name, id, number, body, size)
 	})
 }
@@ -199,8 +199,9 @@ func lendFunc[T any](l *loan, fn func(T) error) func(T) error {
 	}
 }
 
-// write returns the results of fn, which reads body. After write has returned, fn cannot read body any more.
-func write[T any](ctx context.Context, g *Guard, body io.Reader, fn func(io.Reader) (T, error)) (T, error) {
+// guardedWrite returns the results of fn, which reads body. After guardedWrite has returned, fn cannot read body any
+// more.
+func guardedWrite[T any](ctx context.Context, g *Guard, body io.Reader, fn func(io.Reader) (T, error)) (T, error) {
 	if !g.active() {
 		return fn(body)
 	}

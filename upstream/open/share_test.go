@@ -180,7 +180,7 @@ func TestCancelled(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
 		wake := s.hang()
-		wantSilent(t, lastPatience, func() error { return put(ctx, b, strings.NewReader("old")) })
+		wantSilent(t, cancelPatience, func() error { return put(ctx, b, strings.NewReader("old")) })
 
 		next := make(chan error)
 		go func() { next <- put(t.Context(), b, strings.NewReader("new")) }()

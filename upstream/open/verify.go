@@ -32,8 +32,8 @@ type verified struct {
 	last atomic.Int64
 }
 
-// ensure verifies the backend, unless it has just done so.
-func (v *verified) ensure(ctx context.Context) error {
+// ensureVerified verifies the backend, unless it has just done so.
+func (v *verified) ensureVerified(ctx context.Context) error {
 	now := time.Now().UnixNano()
 	age := time.Duration(now - v.last.Load())
 	if age >= 0 && age < verifiedFor {
@@ -53,7 +53,7 @@ func (v *verified) confirmAbsence(ctx context.Context, err error) error {
 	if !errors.Is(err, upstream.ErrNotExist) {
 		return err
 	}
-	if refused := v.ensure(ctx); refused != nil {
+	if refused := v.ensureVerified(ctx); refused != nil {
 		return refused
 	}
 	return err
@@ -61,14 +61,14 @@ func (v *verified) confirmAbsence(ctx context.Context, err error) error {
 
 // change calls write if the backend is the right one. It checks again afterwards, because a write may take long.
 func (v *verified) change(ctx context.Context, write func() (upstream.Info, error)) (upstream.Info, error) {
-	if err := v.ensure(ctx); err != nil {
+	if err := v.ensureVerified(ctx); err != nil {
 		return upstream.Info{}, err
 	}
 	info, err := write()
 	if err != nil {
 		return info, err
 	}
-	return info, v.ensure(ctx)
+	return info, v.ensureVerified(ctx)
 }
 
 func (v *verified) Put(
@@ -97,7 +97,7 @@ func (v *verified) CreateFolders(ctx context.Context, names []string) error {
 	if !ok {
 		return nil
 	}
-	if err := v.ensure(ctx); err != nil {
+	if err := v.ensureVerified(ctx); err != nil {
 		return err
 	}
 	return creator.CreateFolders(ctx, names)
@@ -115,7 +115,7 @@ func (v *verifiedObjects) Copy(ctx context.Context, dst, src string, o upstream.
 }
 
 func (v *verifiedObjects) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (string, error) {
-	if err := v.ensure(ctx); err != nil {
+	if err := v.ensureVerified(ctx); err != nil {
 		return "", err
 	}
 	return v.backend.StartMultipart(ctx, name, o)

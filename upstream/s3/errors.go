@@ -58,8 +58,8 @@ func classify(ctx context.Context, err error) error {
 		return own
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case isForeign(err):
-		return foreignAnswer(err)
+	case isNotFromS3(err):
+		return notFromS3(err)
 	case errors.As(err, &answer):
 		return classifyAnswer(answer, err)
 	case isUntrusted(err):
@@ -154,17 +154,17 @@ func answerKind(a minio.ErrorResponse) error {
 // IsDenied reports whether the access key lacks the permission.
 func IsDenied(err error) bool { return answerOf(err).Code == minio.AccessDenied }
 
-// isForeign reports whether a successful answer came from another server than an S3 service, such as
+// isNotFromS3 reports whether a successful answer came from another server than an S3 service, such as
 // the login page of a network. The library then returns a syntax error, or an internal error
 // without a status.
-func isForeign(err error) bool {
+func isNotFromS3(err error) bool {
 	_, isSyntaxError := errors.AsType[*xml.SyntaxError](err)
 	answer := answerOf(err)
 	return isSyntaxError || (answer.Code == minio.InternalError && answer.StatusCode == 0)
 }
 
-// foreignAnswer returns the error for an answer that does not come from an S3 service.
-func foreignAnswer(err error) error {
+// notFromS3 returns the error for an answer that does not come from an S3 service.
+func notFromS3(err error) error {
 	err = fmt.Errorf("%w: the answer does not come from an S3 service: %w", upstream.ErrUnavailable, err)
 	return errhint.With(err,
 		"open a web page: this network may want you to log in; otherwise, check the address of the target")

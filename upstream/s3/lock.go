@@ -65,9 +65,9 @@ func (s *Backend) Extend(ctx context.Context, name string, written time.Time) (_
 	return true, nil
 }
 
-// removable returns the version to delete. It returns "" if the object is locked. Then a deletion only hides the
+// removableVersion returns the version to delete. It returns "" if the object is locked. Then a deletion only hides the
 // object.
-func (s *Backend) removable(ctx context.Context, key string) (version string, err error) {
+func (s *Backend) removableVersion(ctx context.Context, key string) (version string, err error) {
 	var found minio.ObjectInfo
 	err = s.do(ctx, func() error {
 		found, err = s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})

@@ -63,7 +63,7 @@ func (s *Backend) PutPart(
 	err = s.retry.Do(ctx, again, func() error {
 		return classify(ctx, src.send(func(r io.Reader) (err error) {
 			done, err = s.core.PutObjectPart(ctx, s.bucket, key, id, number, r, size, minio.PutObjectPartOptions{})
-			return answered(done.ETag, err)
+			return requireETag(done.ETag, err)
 		}))
 	})
 	return unquote(done.ETag), err

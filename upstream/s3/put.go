@@ -58,7 +58,7 @@ func (s *Backend) put(
 	// Ask for a CRC32C if the body can be read twice. S3 also demands a checksum for an object with a lock.
 	var desired features
 	lockNeedsChecksum := size > 0 && s.locks(name)
-	if src.summable() || lockNeedsChecksum {
+	if src.canReadTwice() || lockNeedsChecksum {
 		desired = checksums
 	}
 
@@ -84,17 +84,17 @@ func (s *Backend) sendObject(
 	options := s.writeOptions(name, o)
 	setConditions(&options, o, enabled)
 
-	// A summable body is read twice, so its checksum can be a header. Any other body is a stream, whose checksum can
+	// If the body can be read twice, its checksum can be a header. Any other body is a stream, whose checksum can
 	// only follow in a trailer. DisableContentSha256 saves the SHA-256 of the body.
 	var crc, md5Sum string
-	unsigned := !src.summable() && s.sendsUnsignedChunks()
+	unsigned := !src.canReadTwice() && s.sendsUnsignedChunks()
 	switch {
-	case src.summable() && enabled&checksums != 0:
+	case src.canReadTwice() && enabled&checksums != 0:
 		// The library sends this key of the metadata as a header.
 		crc, err = src.checksum(minio.ChecksumCRC32C.Hasher())
 		options.UserMetadata["x-amz-checksum-crc32c"] = crc
 		options.DisableContentSha256 = true
-	case src.summable():
+	case src.canReadTwice():
 		md5Sum, err = src.checksum(md5.New())
 		options.DisableContentSha256 = true
 	case unsigned:
@@ -111,7 +111,7 @@ func (s *Backend) sendObject(
 	var done minio.UploadInfo
 	err = src.send(func(r io.Reader) (err error) {
 		done, err = s.core.PutObject(ctx, s.bucket, s.prefix+name, r, src.size, md5Sum, "", options)
-		return answered(done.ETag, err)
+		return requireETag(done.ETag, err)
 	})
 
 	if unsigned {
@@ -120,16 +120,16 @@ func (s *Backend) sendObject(
 
 	// A service that returns the checksum understands it. So later streams may use unsigned chunks.
 	if crc != "" && done.ChecksumCRC32C == crc {
-		s.verifies.Store(true)
+		s.echoesCRC.Store(true)
 	}
 	return unquote(done.ETag), err
 }
 
-// answered returns err, or an error if a successful answer has no ETag. Such an answer
+// requireETag returns err, or an error if a successful answer has no ETag. Such an answer
 // does not come from an S3 service, or the service failed after it had begun to answer.
-func answered(etag string, err error) error {
+func requireETag(etag string, err error) error {
 	if err == nil && etag == "" {
-		return foreignAnswer(errors.New("no ETag"))
+		return notFromS3(errors.New("no ETag"))
 	}
 	return err
 }
@@ -185,18 +185,18 @@ func newSource(body io.Reader, size int64) (*source, error) {
 	return &source{body: body, size: size, rewind: upstream.Rewinder(body)}, nil
 }
 
-// A body of up to maxSummed bytes is read twice: first for its checksum, then to send it. A body in memory is always
+// A body of up to maxReadTwice bytes is read twice: first for its checksum, then to send it. A body in memory is always
 // read twice.
-const maxSummed = 64 << 20
+const maxReadTwice = 64 << 20
 
-// summable reports whether the body may be read twice.
-func (s *source) summable() bool {
+// canReadTwice reports whether the body may be read twice.
+func (s *source) canReadTwice() bool {
 	// Readers of memory, such as bytes.Reader, have the method Len.
 	_, memory := s.body.(interface{ Len() int })
-	return s.rewind != nil && (memory || s.size <= maxSummed)
+	return s.rewind != nil && (memory || s.size <= maxReadTwice)
 }
 
-// checksum returns the sum of a summable body in base64.
+// checksum returns the sum of the body in base64. Call it only if canReadTwice is true.
 func (s *source) checksum(sum hash.Hash) (string, error) {
 	if err := s.rewind(); err != nil {
 		return "", &bodyError{err}
@@ -320,7 +320,7 @@ func (s *Backend) copyWhole(
 	err := s.do(ctx, func() (err error) {
 		done, err = s.core.CopyObject(ctx, s.bucket, s.prefix+src.Name, s.bucket, s.prefix+dst,
 			headers, minio.CopySrcOptions{}, minio.PutObjectOptions{})
-		return answered(done.ETag, err)
+		return requireETag(done.ETag, err)
 	})
 	if err != nil {
 		return upstream.Info{}, err
@@ -348,7 +348,7 @@ func (s *Backend) copyParts(
 			err := s.do(ctx, func() (err error) {
 				done, err = s.core.CopyObjectPart(ctx, s.bucket, s.prefix+src.Name, s.bucket, s.prefix+dst,
 					id, number, off, length, map[string]string{copyIfMatch: src.ETag})
-				return answered(done.ETag, err)
+				return requireETag(done.ETag, err)
 			})
 			if err != nil {
 				return nil, 0, err

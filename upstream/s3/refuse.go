@@ -82,11 +82,11 @@ func (s *Backend) write(
 // regionInHost finds the region in a name such as s3.us-west-004.backblazeb2.com.
 var regionInHost = regexp.MustCompile(`(?:^|\.)s3\.([a-z0-9]+-[a-z0-9-]+)\.[^.]+\.`)
 
-// locator answers the library's question for the region of a bucket (?location), if the service refuses it. Otherwise,
-// the library would send no other request.
-type locator struct{ http.RoundTripper }
+// regionFallback answers the library's question for the region of a bucket (?location), if the service refuses it.
+// Otherwise, the library would send no other request.
+type regionFallback struct{ http.RoundTripper }
 
-func (l locator) RoundTrip(req *http.Request) (*http.Response, error) {
+func (l regionFallback) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := l.RoundTripper.RoundTrip(req)
 	refusals := []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}
 	if err != nil || !req.URL.Query().Has("location") || !slices.Contains(refusals, resp.StatusCode) {

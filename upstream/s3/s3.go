@@ -23,16 +23,16 @@ import (
 // can be read twice; a service that refuses it gets an MD5 instead. Other bodies are protected by TLS. Over
 // plain HTTP, they get a CRC32C in a trailer if the service verifies it, and otherwise signed chunks (SHA-256).
 type Backend struct {
-	core     minio.Core
-	class    string // storage class
-	lock     Lock
-	bucket   string
-	prefix   string
-	region   string
-	retry    upstream.RetryPolicy
-	maxCopy  int64
-	refused  atomic.Uint32 // features; see negotiate
-	verifies atomic.Bool   // the service has returned the checksum of an upload
+	core      minio.Core
+	class     string // storage class
+	lock      Lock
+	bucket    string
+	prefix    string
+	region    string
+	retry     upstream.RetryPolicy
+	maxCopy   int64
+	refused   atomic.Uint32 // features; see negotiate
+	echoesCRC atomic.Bool   // the service has returned the checksum of an upload
 }
 
 // New returns the bucket of c. It reads the access key, and sends no request.
@@ -55,7 +55,7 @@ func New(c Config) (_ *Backend, err error) {
 	core, err := minio.NewCore(u.Host, &minio.Options{
 		Creds:      creds,
 		Secure:     u.Scheme == "https",
-		Transport:  locator{transport},
+		Transport:  regionFallback{transport},
 		Region:     c.Region,
 		MaxRetries: 1, // this package knows which requests may be repeated
 	})
@@ -272,7 +272,7 @@ func (s *Backend) delete(ctx context.Context, name string) error {
 		return remove("")
 	}
 
-	version, err := s.removable(ctx, key)
+	version, err := s.removableVersion(ctx, key)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ import (
 // such a checksum before, because a service without checksums might store the framing as content.
 func (s *Backend) sendsUnsignedChunks() bool {
 	refused := features(s.refused.Load())&(checksums|unsignedChunks) != 0
-	return s.core.EndpointURL().Scheme == "http" && s.verifies.Load() && !refused
+	return s.core.EndpointURL().Scheme == "http" && s.echoesCRC.Load() && !refused
 }
 
 // checkUnsignedChunks returns the error of an upload in unsigned chunks. If the service may not understand them, the

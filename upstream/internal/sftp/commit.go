@@ -53,7 +53,7 @@ func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, repl
 	// The folder may be missing. Servers do not agree on the error for this, so any refusal leads to a second try. The
 	// marker gets none, because makeDir needs the marker.
 	err := b.rename(ctx, s, temp, b.path(dst), replace)
-	if !isAnswer(err) || dst == layout.Marker {
+	if !isServerAnswer(err) || dst == layout.Marker {
 		return err
 	}
 

@@ -69,15 +69,15 @@ func SSH(user, address string, limits *limit.Limits) Connect {
 
 // refusedLogin returns an error if ssh said that a login failed for a reason that only the user can remove. login are
 // the arguments that the user would give to ssh.
-func refusedLogin(said, login string) error {
+func refusedLogin(stderr, login string) error {
 	switch {
-	case strings.Contains(said, "IDENTIFICATION HAS CHANGED"):
+	case strings.Contains(stderr, "IDENTIFICATION HAS CHANGED"):
 		return errhint.With(errors.New("the server's key has changed: an attacker may be intercepting the connection"),
 			"Ask the owner of the server. For details, type: ssh "+login)
-	case strings.Contains(said, "Host key verification failed"):
+	case strings.Contains(stderr, "Host key verification failed"):
 		return errhint.With(errors.New("the server's key is not in known_hosts"),
 			"Log in once and compare the key: ssh "+login)
-	case strings.Contains(said, "Permission denied ("), strings.Contains(said, "Too many authentication failures"):
+	case strings.Contains(stderr, "Permission denied ("), strings.Contains(stderr, "Too many authentication failures"):
 		return errhint.With(errors.New("the server accepts none of your SSH keys"),
 			"If your key has a passphrase, type ssh-add. To give the key to the server: ssh-copy-id "+login)
 	}

@@ -136,7 +136,7 @@ func ask[T any](ctx context.Context, s *session, fn func() (T, error)) (value T,
 	case <-ctx.Done():
 		return value, ctx.Err()
 	case a := <-answers:
-		if a.err != nil && !isAnswer(a.err) {
+		if a.err != nil && !isServerAnswer(a.err) {
 			// A new connection remedies any failure. The next call must not use this one.
 			_ = s.close()
 			<-s.done
@@ -146,8 +146,8 @@ func ask[T any](ctx context.Context, s *session, fn func() (T, error)) (value T,
 	}
 }
 
-// isAnswer reports whether err comes from an answer of the server, so that the connection still works.
-func isAnswer(err error) bool {
+// isServerAnswer reports whether err comes from an answer of the server, so that the connection still works.
+func isServerAnswer(err error) bool {
 	var status *sftp.StatusError
 	return errors.As(err, &status) || errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) ||
 		err == io.EOF || errors.Is(err, upstream.ErrDamaged)

@@ -297,12 +297,12 @@ func (b *Backend) write(
 	temp := b.path(layout.Tmp + "/" + rand.Text() + partSuffix)
 	f, err := b.createTemp(ctx, s, temp, dst)
 	if err != nil {
-		return b.explain(ctx, s, err)
+		return b.detectFullDisk(ctx, s, err)
 	}
 
-	// explain comes first, because it measures the free space, and abandon frees some.
+	// detectFullDisk comes first, because it measures the free space, and abandon frees some.
 	fail := func(err error) error {
-		err = b.explain(ctx, s, err)
+		err = b.detectFullDisk(ctx, s, err)
 		f.abandon()
 		return err
 	}
@@ -409,7 +409,7 @@ func (b *Backend) describe(ctx context.Context, s *session, name string) (upstre
 // again after rclone's listing has expired. Another process may have deleted or replaced the file since this listing.
 func (b *Backend) confirmFailure(ctx context.Context, fn func() error) error {
 	err := fn()
-	if !b.config.Drive || !isAnswer(err) || errors.Is(err, fs.ErrNotExist) {
+	if !b.config.Drive || !isServerAnswer(err) || errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 
@@ -523,9 +523,9 @@ func (b *Backend) Delete(ctx context.Context, name string) error {
 	})
 }
 
-// explain adds [upstream.ErrFull] to err if the disk is full. For this case, SFTP has only the general code "failure".
-// So explain looks at the text of the error, and at the free space.
-func (b *Backend) explain(ctx context.Context, s *session, err error) error {
+// detectFullDisk adds [upstream.ErrFull] to err if the disk is full. For this case, SFTP has only the general code
+// "failure". So detectFullDisk looks at the text of the error, and at the free space.
+func (b *Backend) detectFullDisk(ctx context.Context, s *session, err error) error {
 	var status *sftp.StatusError
 	if !errors.As(err, &status) || status.FxCode() != sftp.ErrSSHFxFailure {
 		return err
