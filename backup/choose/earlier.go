@@ -40,7 +40,8 @@ func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 		// Another target may have a backup with the same files.
 		isSeen := func(o Backup) bool { return !o.Order().After(comparedUntil) && o.Root.Subtree == b.Root.Subtree }
 		if !slices.ContainsFunc(c.all, isSeen) && !c.isComparedCheckpoint(b) {
-			c.noteAhead(ctx, p, b, p.Path, true)
+			const knownLater = true
+			c.noteAhead(ctx, p, b, p.Path, knownLater)
 		}
 		if !b.Incomplete {
 			c.noteInheritedStale(ctx, p, b)
@@ -74,7 +75,8 @@ func (c *chooser) noteStale(ctx context.Context, p Part) {
 	}
 	for _, path := range paths {
 		for _, b := range others {
-			c.noteAhead(ctx, p, b, path, false)
+			const knownLater = false
+			c.noteAhead(ctx, p, b, path, knownLater)
 		}
 	}
 }
@@ -115,9 +117,9 @@ func (c *chooser) noteInheritedStale(ctx context.Context, p Part, last Backup) {
 	}
 }
 
-// neverArrived reports whether b has a file in path that last has missed, and that no backup after last has either. The
-// backup last is the final one of an earlier machine, and could not read path. The same machine has made b, in another
-// repository.
+// neverArrived reports whether a file in path was left behind when the user moved to a new machine. The backup last is
+// the final one of the old machine, and could not read path. The old machine has also made b, in another repository. A
+// file was left behind if b has it, but neither last nor any later backup does.
 //
 // If b is damaged, it may have such a file. If it is offline and not in the cache, noteUnseen decides about its gap.
 func (c *chooser) neverArrived(ctx context.Context, b, last Backup, path string) bool {
@@ -158,9 +160,10 @@ func newestElsewhere(all []Backup, own Backup) (others []Backup) {
 	return others
 }
 
-// stalePaths returns the outermost paths in p whose entries come from an earlier backup, or have no content.
+// stalePaths returns the outermost paths in p that its backup could not read properly. Their entries come from an
+// earlier backup, have no content, or changed while they were read.
 func stalePaths(ctx context.Context, p Part) (paths []string, err error) {
-	// If the path itself or a directory above it was kept, all of p is old.
+	// If the path itself or a directory above it is stale, all of p is old.
 	for dir := p.Path; Within(p.Backup.Covers(), dir); dir = filepath.Dir(dir) {
 		above, err := partIn(ctx, p.Backup, dir)
 		if err != nil {
@@ -186,9 +189,11 @@ func stalePaths(ctx context.Context, p Part) (paths []string, err error) {
 	return paths, err
 }
 
-// noteAhead adds a gap if b has files in path that p lacks, or has in an older version. Unless b is known to show a
-// later state, the files that only b has count only if b has the most recent change. Otherwise, they were deleted.
-func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, isLater bool) {
+// noteAhead adds a gap if b has files in path that p lacks, or has in an older version.
+//
+// The user may have deleted a file that only b has. So such a file counts only if p could not read it, or if b shows a
+// later state of path: either the caller knows this (knownLater), or b has the most recent change.
+func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, knownLater bool) {
 	theirs, err := readState(ctx, b, path)
 	if err != nil {
 		c.gaps = append(c.gaps, Unreadable(b, err))
@@ -200,7 +205,7 @@ func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, 
 		return
 	}
 
-	isLater = isLater || theirs.changed.After(ours.changed)
+	isLater := knownLater || theirs.changed.After(ours.changed)
 	files := 0
 	for path, version := range theirs.files {
 		own, has := ours.files[path]
@@ -232,7 +237,7 @@ func (s pathState) neverSaved(file string) bool {
 	return slices.ContainsFunc(s.unsaved, func(path string) bool { return Within(path, file) })
 }
 
-// readState returns an empty state if b lacks path.
+// readState lists the files that b has at or below path. It returns an empty state if b lacks path.
 func readState(ctx context.Context, b Backup, path string) (pathState, error) {
 	s := pathState{files: make(map[string]version)}
 	top, err := partIn(ctx, b, path)

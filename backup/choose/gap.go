@@ -132,8 +132,9 @@ func (c *chooser) noteUnsaved(ctx context.Context, top Part) {
 	}
 }
 
-// backupWithLeftOutFiles returns the newest backup around a new source that has files of it which the outer source
-// leaves out now. It returns none if the restore takes its files from this backup anyway.
+// backupWithLeftOutFiles finds files of a source that has no backup yet. An outer source may have saved them before its
+// settings began to leave them out. The result is the newest such backup. It is zero if there is none, or if the
+// restore takes this backup anyway.
 func (c *chooser) backupWithLeftOutFiles(ctx context.Context, source, path string) Backup {
 	if c.LeftOut == nil {
 		return Backup{}
@@ -156,7 +157,8 @@ func (c *chooser) backupWithLeftOutFiles(ctx context.Context, source, path strin
 	return Backup{}
 }
 
-// hasLeftOut reports whether b has a file in path that its source leaves out now. An error only hides advice.
+// hasLeftOut reports whether b has a file in path that its source leaves out now. It ignores errors, because the gap is
+// reported in any case, and the result only adds advice to it.
 func (c *chooser) hasLeftOut(ctx context.Context, b Backup, path string) (found bool) {
 	name, _ := b.Inside(path)
 	_ = b.Repo.Walk(ctx, b.Snapshot, name, func(name string, e snapshot.Entry) error {

@@ -260,13 +260,13 @@ func (c *comparison) entry(ctx context.Context, in comparedDir, old, fresh *tree
 	case old == nil || old.Flags&tree.Missing != 0:
 		// The old backup has no content that could be gone.
 		if fresh != nil {
-			c.noteArrival(in, fresh, old == nil)
+			c.noteArrival(in, old, fresh)
 		}
 		return nil
 	case old.Type == tree.Dir && (old.Count > 0 || fresh != nil):
 		// The entries of a directory go one by one. Only a deleted empty directory is itself gone, below.
 		if fresh != nil && fresh.Type != tree.Dir {
-			c.noteArrival(in, fresh, false)
+			c.noteArrival(in, old, fresh)
 		}
 		in.path = tree.Join(in.path, old.Name)
 		return c.dir(ctx, in, old, fresh)
@@ -276,7 +276,7 @@ func (c *comparison) entry(ctx context.Context, in comparedDir, old, fresh *tree
 
 	// old was replaced or deleted.
 	if fresh != nil {
-		c.noteArrival(in, fresh, false)
+		c.noteArrival(in, old, fresh)
 	}
 	name := tree.Join(in.path, old.Name)
 	kind := kindOf(old, fresh, in.absent || c.isStale(name, old, fresh))
@@ -301,8 +301,9 @@ func (c *comparison) isStale(name string, old, fresh *tree.Entry) bool {
 	return isEarlierVersion && c.tooOld != nil && c.tooOld(name, fresh.Mtime)
 }
 
-func (c *comparison) noteArrival(in comparedDir, e *tree.Entry, newName bool) {
-	c.arrivals = append(c.arrivals, arrival{path: tree.Join(in.path, e.Name), entry: *e, newName: newName})
+// noteArrival records that the entry fresh is new or changed. old had its name before, or is nil.
+func (c *comparison) noteArrival(in comparedDir, old, fresh *tree.Entry) {
+	c.arrivals = append(c.arrivals, arrival{path: tree.Join(in.path, fresh.Name), entry: *fresh, newName: old == nil})
 }
 
 // same reports whether fresh has the content of old, which is no directory. With different keys, the ids of the chunks

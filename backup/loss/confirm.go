@@ -51,7 +51,7 @@ func (j *Judgment) confirmed(ctx context.Context) bool {
 	return j.alarming()
 }
 
-// nameAndSize describes a file by what a copy of it keeps, if the copy gets a new time. key is that of the original.
+// nameAndSize reduces c to the properties that a copy with a new time still has. key is the key of the original.
 func nameAndSize(c content, key Key) content { return content{Key: key, Size: c.Size, Name: c.Name} }
 
 // findOnDisk returns the paths of those deleted files that were moved or copied to a place which no backup has seen
@@ -118,8 +118,8 @@ type fileVersion struct {
 	mtime tree.Time
 }
 
-// lookalikes returns the files in backups that look like one of the keys of copies. They are no copies: they have the
-// same key as the original, so their contents would have matched.
+// lookalikes returns the files in backups that have the name and size of a deleted file in copies, but another content.
+// It need not compare contents: the earlier search in these backups would have found an equal one.
 func lookalikes(ctx context.Context, backups []Side, copies map[content]bool) (map[fileVersion]bool, error) {
 	others := make(map[fileVersion]bool)
 	for _, b := range backups {

@@ -31,7 +31,8 @@ func contentOf(e *tree.Entry, key Key) content {
 	return c
 }
 
-// fingerprints returns the parts of c by which a backup with the given key recognises the file. One of them is enough.
+// fingerprints returns the parts of c by which a backup with the given key recognises the file. Two files count as
+// equal if they share one fingerprint.
 //
 // With another key, the ids are different. Then the file must look as if it was moved: that keeps its size and its
 // time, and also its inode or its name.

@@ -243,7 +243,7 @@ func (f *finder) isSound(g Gone) bool { return g.content.Size > 0 && !(g.noise &
 // compareAll calls use for the gone files of each backup except the first.
 func (f *finder) compareAll(ctx context.Context, backups []Side, visits func(string) bool, use func(Gone, Side)) {
 	// Most directories are the same in many backups. The newest backup comes first, so it stands for the others.
-	// Inherited backups have a set of their own, because their files go in another way.
+	// Inherited backups have a set of their own, because their gone files are absent instead of deleted.
 	compared := map[bool]map[directory]bool{false: {}, true: {}}
 	for i := len(backups) - 1; i > 0; i-- {
 		b := backups[i]

@@ -146,7 +146,9 @@ func (j *Judgment) hasAllFiles() bool {
 // comparePrevious compares the source with the previous backup. If that one is at another target and cannot be read,
 // the last backup in this repository still shows ransomware.
 func (j *Judgment) comparePrevious(ctx context.Context) {
-	if j.compare(ctx, j.previous, false) {
+	const inherited = false
+	readable := j.compare(ctx, j.previous, inherited)
+	if readable {
 		return
 	}
 
@@ -192,7 +194,8 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 
 		if j.inherited(b) {
 			// An unreadable backup at another target is compared again when that target has its turn.
-			readable := j.compare(ctx, b, true)
+			const inherited = true
+			readable := j.compare(ctx, b, inherited)
 			if readable || isHere {
 				j.reconciled = append(j.reconciled, b.Snapshot)
 			}
@@ -239,7 +242,8 @@ func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
 	return true
 }
 
-// addTotals adds one item for the files that the snapshot has fewer than old, because err prevents a comparison.
+// addTotals estimates the gone files if err prevents a comparison. It adds one item to the list, which stands for the
+// number of files in old minus the number in the snapshot.
 func (j *Judgment) addTotals(old Side, inherited bool, err error) {
 	j.watch.repo.Log.Warn("a backup cannot be compared with an earlier one",
 		zap.String("source", j.now.Source), zap.Error(err))
@@ -260,7 +264,7 @@ func (j *Judgment) belongsInList(g Gone, inherited bool) bool {
 		return g.Counted && g.Kind == Absent
 	}
 
-	// After ransomware, the user deletes its files.
+	// After ransomware, the user deletes the encrypted files. That is no new loss.
 	last := j.state.Loss
 	cleansUp := last.Garbled && (last.Open() || j.now.Order().Sub(last.To) < garbledWindow)
 	return g.Counted && !(g.noise && cleansUp)
@@ -285,7 +289,7 @@ func (j *Judgment) alarming() bool {
 }
 
 // involved returns a function that accepts the files of the list that belong to the pin or loss of this backup. Without
-// ransomware, a single garbled file of last week must not make them a week long.
+// ransomware, only recent files do. Otherwise, one garbled file from last week would pin all backups since then.
 func (j *Judgment) involved() func(item) bool {
 	ransomware := j.ransomware()
 	return func(i item) bool { return ransomware || i.recent(j.now.Order()) }
@@ -379,8 +383,9 @@ func (j *Judgment) otherSources(all []Side) (present []Side) {
 	return present
 }
 
-// Repeats reports whether the snapshot says nothing that parent does not say, if both have the same files. This is not
-// so if another target has a later backup with other files, because a restore would choose that one.
+// Repeats reports whether the snapshot may be dropped, given that parent has the same files. It must be published if it
+// sets a pin or changes the loss. It must also be published if another target has a later backup than parent with other
+// files, because a restore would choose that backup.
 func (j *Judgment) Repeats(parent *snapshot.Snapshot) bool {
 	return !j.differs && j.now.Pin.IsZero() && j.now.Loss.Equal(parent.Loss)
 }

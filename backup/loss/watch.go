@@ -97,7 +97,7 @@ func (w *Watch) node(ctx context.Context, id chunk.ID) ([]byte, error) {
 func (w *Watch) sides(st *store.Store, all []*snapshot.Snapshot, sources []string) (sides []Side) {
 	key := KeyOf(st)
 	for _, s := range all {
-		// Another program has left out other files.
+		// An import from another program is not comparable, because that program had other rules for leaving files out.
 		imported := s.Origin != "" && !strings.HasPrefix(s.Origin, snapshot.CofferOrigin)
 		if slices.Contains(sources, s.Source) && !s.Single && !imported {
 			sides = append(sides, Side{Snapshot: s, Key: key, Node: w.node})
@@ -136,7 +136,7 @@ func (w *Watch) Begin(ctx context.Context, s *snapshot.Snapshot, cached func(chu
 	j.here = w.here(s.Source)
 	j.state, _ = w.options.Cache.load(s.History, s.Source)
 
-	// The state stands for the other targets, once a backup has written it.
+	// The cached state sums up the other targets. Their snapshots are needed only until a backup has written it.
 	j.known = j.here
 	if j.state.Last == nil {
 		j.known = w.everywhere(ctx, s.Source)

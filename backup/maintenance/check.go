@@ -465,7 +465,7 @@ func (c *checker) fetch(ctx context.Context, s *snapshot.Snapshot, path string, 
 	if !c.readableOrBlame(ctx, s, path, id) {
 		return nil, snapshot.ErrSkip
 	}
-	data, err := c.repo.chunkStore.Chunk(ctx, id, true)
+	data, err := c.repo.chunkStore.Chunk(ctx, id, store.ReadAhead)
 	if !c.okOrBlame(s, path, id, err) {
 		return nil, snapshot.ErrSkip
 	}
@@ -488,7 +488,7 @@ func (c *checker) readableOrBlame(ctx context.Context, s *snapshot.Snapshot, pat
 		}
 
 		// A tombstone names this pack. readPacks skips such packs, so only a read shows whether the chunk is intact.
-		_, err = c.repo.chunkStore.Chunk(ctx, id, true)
+		_, err = c.repo.chunkStore.Chunk(ctx, id, store.ReadAhead)
 		if err == nil {
 			return true
 		}

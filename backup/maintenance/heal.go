@@ -7,6 +7,7 @@ import (
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/scan"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
@@ -55,7 +56,7 @@ func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int
 
 	lost = make(map[chunk.ID]bool)
 	readNode := func(ctx context.Context, id chunk.ID) ([]byte, error) {
-		data, err := h.chunk(ctx, id, true)
+		data, err := h.chunk(ctx, id, store.ReadAhead)
 		if report.IsLost(err) {
 			// The chunks below this directory, or in this list, cannot be found.
 			lost[id] = true

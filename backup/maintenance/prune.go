@@ -140,6 +140,7 @@ type usage struct {
 // slots is a set of locations in a table.
 type slots []uint64
 
+// has tests the bit of l. The set has one bit for each slot.
 func (s slots) has(l table.Loc) bool { return (s[l.Slot/64]>>(l.Slot%64))&1 != 0 }
 
 func (s slots) add(l table.Loc) { s[l.Slot/64] |= 1 << (l.Slot % 64) }

@@ -203,9 +203,9 @@ func (r *restorer) restoreMode(d *outDir) {
 	d.oldMode = 0
 }
 
-// keepExistingAttributes handles a directory above the restored files. An existing directory keeps its attributes. A
-// new directory has the mode unfinishedDirMode until the restore ends. If this restore is killed, the next one
-// recognises the directory by this mode.
+// keepExistingAttributes keeps the restore from setting the attributes of d, unless a restore has created d. A new
+// directory has the mode unfinishedDirMode until the restore ends. If this restore is killed, the next one recognises
+// the directory by this mode.
 func (r *restorer) keepExistingAttributes(d *outDir) {
 	if d.fresh {
 		// Some file systems have no modes.
@@ -305,8 +305,8 @@ func (r *restorer) applyFileAttributes(d *outDir, e, old *tree.Entry) {
 	}
 }
 
-// sameTime reports whether a file that got the time set can have the time now. Many file systems store only a part of
-// the digits, and FAT stores only even seconds.
+// sameTime reports whether now, the time that a file shows, may be the time set after rounding. Many file systems store
+// only a part of the digits, and FAT stores only even seconds.
 func sameTime(set, now tree.Time) bool {
 	// Guess the resolution of the file system from the zeros at the end of now.
 	step := time.Nanosecond

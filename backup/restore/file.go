@@ -245,7 +245,8 @@ func (r *restorer) abandon() {
 		f.mu.Unlock()
 	}
 
-	r.installDatabases(true)
+	const giveUpIncomplete = true
+	r.installDatabases(giveUpIncomplete)
 	for _, d := range slices.Backward(r.dirs) {
 		r.restoreMode(d)
 	}

@@ -96,8 +96,8 @@ func (m *idMap) find(id uint32) uint32 {
 	return here
 }
 
-// reportNotApplied records why a file lacks attributes of e. Another owner is no warning for each file, because a user
-// who is not root gets it for all files of an account that she no longer has.
+// reportNotApplied warns that a file lacks attributes of e. A refused owner is only noted, so that the report names it
+// once. Otherwise, a user who is not root would get a warning for each file of her former account.
 func (r *restorer) reportNotApplied(path string, e *tree.Entry, err error) {
 	causes := []error{err}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {

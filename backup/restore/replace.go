@@ -226,7 +226,8 @@ var beforeMove = func() {}
 // mover is [osfs.Dir.Move], [osfs.Dir.MoveAway] or [osfs.Dir.Exchange].
 type mover func(from *osfs.Dir, name string, to *osfs.Dir, as string) error
 
-// move calls how. Only a writable directory can be moved, so move makes a read-only directory writable during the call.
+// move moves a name with the method how. Only a writable directory can be moved, so move makes a read-only directory
+// writable during the call.
 func move(how mover, from *osfs.Dir, name string, to *osfs.Dir, as string) error {
 	beforeMove()
 	err := how(from, name, to, as)
@@ -288,7 +289,8 @@ func (r *restorer) create(d *outDir, name string, replaces fileVersion, makeAs f
 		return err
 	}
 	e.Name = name
-	return r.install(d, &e, replaces, false)
+	const recordedForUndo = false
+	return r.install(d, &e, replaces, recordedForUndo)
 }
 
 // install renames a complete file from its tempName. An existing file of that name moves to Replaced, even if it has

@@ -235,7 +235,8 @@ func (r *restorer) finishBatch(ctx context.Context) error {
 	}
 	r.batch = slices.Clone(r.batch[end:])
 
-	r.installDatabases(false)
+	const giveUpIncomplete = false
+	r.installDatabases(giveUpIncomplete)
 	return ctx.Err()
 }
 
@@ -347,7 +348,8 @@ func (r *restorer) planPath(ctx context.Context, p string) error {
 		savedDir = &e
 		rel = tree.Join(rel, name)
 		if !r.options.Strip {
-			destDir = r.makeDir(destDir, savedDir, rel, true)
+			const keepAttributes = true
+			destDir = r.makeDir(destDir, savedDir, rel, keepAttributes)
 		}
 		if destDir == nil {
 			// makeDir has reported the error.

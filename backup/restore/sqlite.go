@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"coffer/backup/internal/store"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/tree"
@@ -87,7 +88,7 @@ func (r *restorer) isSavedDatabase(e *tree.Entry, name string, l logs) bool {
 		if err != nil || len(ids) == 0 {
 			return nil, err
 		}
-		return r.store.Chunk(r.ctx, ids[0], false)
+		return r.store.Chunk(r.ctx, ids[0], store.NoReadAhead)
 	})
 	return is || err != nil
 }
@@ -177,7 +178,9 @@ func (r *restorer) planDatabase(d *outDir, e *tree.Entry, name string, l logs) e
 	db.replaces = db.existing()
 	r.waitingDatabases = append(r.waitingDatabases, db)
 	for _, f := range db.files {
-		if err := r.planContent(r.ctx, f, false); err != nil {
+		// Even a new file needs no step for Undo yet, because installDatabase records it.
+		const isNew = false
+		if err := r.planContent(r.ctx, f, isNew); err != nil {
 			return err
 		}
 	}
@@ -245,7 +248,8 @@ func (r *restorer) installDatabase(db *database) error {
 
 	// The empty suffix sorts first, so the database goes before its logs.
 	for _, suffix := range slices.Sorted(maps.Keys(files)) {
-		err := r.removeDatabaseFile(d, db.name+suffix, suffix != "", discard)
+		isLog := suffix != ""
+		err := r.removeDatabaseFile(d, db.name+suffix, isLog, discard)
 		if unlessGone(err) != nil {
 			return err
 		}
@@ -256,7 +260,8 @@ func (r *restorer) installDatabase(db *database) error {
 		made := creation(f.entry)
 		made.Discarded = discard && existed
 		r.undo.add(d.relPathOf(f.entry.Name), made)
-		if err := r.install(d, f.entry, fileVersion{}, true); err != nil {
+		const recordedForUndo = true
+		if err := r.install(d, f.entry, fileVersion{}, recordedForUndo); err != nil {
 			return err
 		}
 	}

@@ -310,7 +310,8 @@ func (r *run) draft() (*Result, error) {
 
 // storeHalfRead stores lists of the chunks of the files that are being read. The caller has locked the gate.
 //
-// The checkpoint names these lists in Result.Beside.
+// The checkpoint names these lists in Result.Beside. So a prune keeps the chunks, and the next run need not send them
+// again.
 func (r *run) storeHalfRead() ([]chunk.ID, error) {
 	var all []chunk.ID
 	for _, reader := range r.readers {

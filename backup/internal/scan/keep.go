@@ -133,8 +133,9 @@ func (r *run) isStored(old *tree.Entry) bool {
 	return err == nil && r.store.HasAll(ids)
 }
 
-// keepDir keeps a directory as in the last backup, because it cannot be read or its disk is not mounted. Its entry in n
-// is e, and its node is child. The directory that is there now is dir, such as an empty mount point.
+// keepDir keeps a directory as in the last backup, because it cannot be read or its disk is not mounted. Its own node
+// is child, and its parent is n. Its new entry is e, and its previous entry is old, which may be nil. The parameter dir
+// is the directory at its path now: an open mount point without its disk, or a [noDir].
 func (s *scanner) keepDir(n, child *dirNode, e, old *tree.Entry, dir tree.SourceDir) error {
 	if old == nil || old.Flags&tree.Missing != 0 {
 		e.Flags |= tree.Missing

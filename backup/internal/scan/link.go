@@ -94,7 +94,7 @@ func (r *reader) follow(l *link, t task) error {
 	return r.copyLink(l, t)
 }
 
-// postpone adds a follower, unless the entry is known already.
+// postpone lets t wait for the entry of the first name. It returns false if this entry is known already.
 func (l *link) postpone(t task) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -114,7 +114,7 @@ func (l *link) complete(e *tree.Entry) []task {
 	return followers
 }
 
-// copyLink completes a follower of a complete link.
+// copyLink completes t, a further name of a file, with a copy of the entry that was read under the first name.
 func (r *run) copyLink(l *link, t task) error {
 	e := t.entry()
 	name := e.Name

@@ -368,7 +368,7 @@ func (r *run) prevChunk(id chunk.ID) ([]byte, error) {
 	if data := r.cachedNode(id); data != nil {
 		return data, nil
 	}
-	return r.store.Chunk(r.ctx, id, true)
+	return r.store.Chunk(r.ctx, id, store.ReadAhead)
 }
 
 // cachedNode returns a node that an earlier run or this run has stored, or nil.

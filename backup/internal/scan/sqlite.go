@@ -102,8 +102,8 @@ func (n *dirNode) withLogs(entries []tree.Entry) []tree.Entry {
 
 func isFile(e *tree.Entry) bool { return e != nil && e.Type == tree.File }
 
-// findDatabases recognises the databases that have logs now, or had logs in the last backup. They begin with the logs
-// of the last backup. The readers recognise other databases.
+// findDatabases recognises the databases that have logs now, or had logs in the last backup. It records their logs from
+// the last backup in n.logs, where they stay until a reader replaces them. The readers recognise other databases.
 func (s *scanner) findDatabases(n *dirNode, names []string) {
 	for name, lostLog := range n.possibleDatabases(names) {
 		// Without their database, logs are ordinary files.
@@ -264,7 +264,8 @@ func (r *reader) database(t task) error {
 	for attempt := 1; attempt <= databaseAttempts; attempt++ {
 		// Only the attempts after the first one lock the log. With force, an inconsistent copy is read to its end.
 		force := attempt == databaseAttempts && !hasConsistent
-		c, err := r.copyDatabase(t, attempt > 1, force)
+		lock := attempt > 1
+		c, err := r.copyDatabase(t, lock, force)
 		if stop := context.Cause(r.ctx); stop != nil {
 			return stop
 		}
@@ -323,7 +324,8 @@ type dbCopy struct {
 }
 
 // copyDatabase reads the files of a database once. Unless force is true, it stops when the copy cannot be consistent
-// any more. With lock, it asks SQLite to keep its log. This is no part of the proof. It only makes success likely.
+// any more. With lock, it asks SQLite to keep its log. The lock only makes success likely: [dbState.consistentWith]
+// does not rely on it.
 func (r *reader) copyDatabase(t task, lock, force bool) (*dbCopy, error) {
 	name := t.entry().Name
 	if lock {

@@ -100,7 +100,7 @@ func (n *dirNode) canKeepUntouched(prev *tree.Entry) bool {
 		return false
 	}
 
-	// A refresh must be quick, and the run around it scans the rest.
+	// A rescan of changed paths must be quick, and the run around it scans the rest.
 	if n.run.options.outer != nil {
 		return true
 	}

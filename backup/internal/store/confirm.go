@@ -38,7 +38,9 @@ func (s *Store) MarkRemoved(names []pack.Name) {
 
 	for _, name := range fresh {
 		if n, ok := s.table.Number(name); ok {
-			s.setState(n, s.table.State(n) != table.Lost)
+			// A valid pack becomes removed, and a lost pack stays lost.
+			described := s.table.State(n) != table.Lost
+			s.setState(n, described)
 		}
 	}
 }

@@ -280,11 +280,13 @@ func (s *Store) loadIndex(object pack.Name, x *pack.Index) {
 	delete(s.skimmed, object)
 }
 
-// add adds a pack to the table, and returns its number. An index object describes the pack, or it is in s.pending.
-// setState replaces the first state, Lost, by the real one. The caller holds s.mu.
+// add adds a pack that is in an index object or in s.pending to the table, and returns its number. The caller holds
+// s.mu.
 func (s *Store) add(manifest *pack.Manifest) int {
+	// Lost is only a placeholder, until setState computes the real state.
+	const described = true
 	n := s.table.Add(manifest, table.Lost)
-	s.setState(n, true)
+	s.setState(n, described)
 	return n
 }
 

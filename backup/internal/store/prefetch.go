@@ -46,7 +46,7 @@ func (s *Store) PrefetchStored(ctx context.Context, nodes []chunk.ID) {
 		}
 		g.Go(func() error {
 			// A damaged or missing pack does not stop the other requests. Any other error does.
-			if _, err := s.segment(ctx, at, false); !report.IsLost(err) {
+			if _, err := s.segment(ctx, at, NoReadAhead); !report.IsLost(err) {
 				return err
 			}
 			return nil

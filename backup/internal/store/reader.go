@@ -307,6 +307,12 @@ func (s *Store) Locate(ctx context.Context, id chunk.ID) (Location, error) {
 	return Location{}, s.Missing(id)
 }
 
+// The values for the parameter ahead of [Store.Chunk].
+const (
+	ReadAhead   = true // the same request also fetches the next segments into the cache
+	NoReadAhead = false
+)
+
 // Chunk returns a chunk and verifies it. The caller must not change the data. If a pack is damaged or
 // missing, Chunk tries every other pack that contains the chunk.
 func (s *Store) Chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, error) {
@@ -318,7 +324,7 @@ func (s *Store) Chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, err
 	data, err := s.chunkAt(ctx, at, id, ahead)
 	if ahead && errors.Is(err, report.ErrCorrupt) {
 		// The damage may be in a later segment.
-		data, err = s.chunkAt(ctx, at, id, false)
+		data, err = s.chunkAt(ctx, at, id, NoReadAhead)
 	}
 	if report.IsLost(err) {
 		return s.chunkElsewhere(ctx, id, at.Name, err)
@@ -349,7 +355,7 @@ func (s *Store) chunkElsewhere(ctx context.Context, id chunk.ID, damaged pack.Na
 			return nil, cause
 		}
 
-		data, err := s.chunkAt(ctx, at, id, false)
+		data, err := s.chunkAt(ctx, at, id, NoReadAhead)
 		if !report.IsLost(err) {
 			return data, err
 		}
@@ -439,7 +445,7 @@ func (s *Store) Verify(ctx context.Context, id chunk.ID, except map[pack.Name]bo
 			return nil
 		}
 
-		_, err := s.chunkAt(ctx, at, id, true)
+		_, err := s.chunkAt(ctx, at, id, ReadAhead)
 		if !report.IsLost(err) {
 			return err
 		}

@@ -23,8 +23,9 @@ import (
 	"coffer/upstream"
 )
 
-// A name does not prove an object. A stick that is pulled, or a NAS that loses power, can leave a file that is empty or
-// too short. Such an object is torn. Readers may use its copy in the cache, but a writer must not build on it.
+// An object may be listed although its content is incomplete. A stick that is pulled, or a NAS that loses power, can
+// leave a file that is empty or too short. Such an object is torn. Readers may use its copy in the cache, but a writer
+// must not build on it.
 
 const (
 	// writing is the folder of the cache with the documents whose writes have not succeeded yet.
@@ -95,13 +96,15 @@ func (s *Store) RepairTorn(ctx context.Context) (written bool, err error) {
 // RepairForBackup is like [Store.RepairTorn], but goes on if a damaged disk cannot replace a document. It fails only
 // for a cached index object, because the backup would build on it. A tombstone only makes a writer store more.
 func (s *Store) RepairForBackup(ctx context.Context) (written bool, err error) {
-	return s.repairTorn(ctx, func(object string, n pack.Name) bool {
-		if object != IndexDir+n.String() {
+	mayStayTorn := func(object string, n pack.Name) bool {
+		isIndex := object == IndexDir+n.String()
+		if !isIndex {
 			return true
 		}
 		_, cached := s.GetCached(path.Base(IndexDir), n)
 		return !cached
-	})
+	}
+	return s.repairTorn(ctx, mayStayTorn)
 }
 
 // repairTorn writes each torn document again, and reports whether it has written any. It stops at the first error,
@@ -177,7 +180,8 @@ func (s *Store) writeAgain(ctx context.Context, object string, n pack.Name) (rep
 	return true, nil
 }
 
-// SuspectLoss notes that the backend may have lost data until t. It does nothing if it knows this already.
+// SuspectLoss notes that the backend may have lost data up to the time t, so that the next [Store.ComparePacks] lists
+// the packs again. It does nothing unless t is later than in all earlier calls.
 func (s *Store) SuspectLoss(t time.Time) {
 	s.refreshing.Lock()
 	defer s.refreshing.Unlock()

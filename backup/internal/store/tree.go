@@ -28,7 +28,7 @@ func (s *Store) NodeData(ctx context.Context, id chunk.ID) ([]byte, error) {
 		return data, nil
 	}
 
-	data, err := s.Chunk(ctx, id, true)
+	data, err := s.Chunk(ctx, id, ReadAhead)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (s *Store) FileIDs(ctx context.Context, e *tree.Entry) ([]chunk.ID, error) 
 	if e.Flags&tree.Indirect != 0 {
 		s.PrefetchStored(ctx, e.Content)
 	}
-	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) { return s.Chunk(ctx, id, true) })
+	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) { return s.Chunk(ctx, id, ReadAhead) })
 	if errors.Is(err, tree.ErrFormat) {
 		err = fmt.Errorf("%w: %w", report.ErrCorrupt, err)
 	}

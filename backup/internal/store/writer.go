@@ -163,7 +163,7 @@ func (w *Writer) Flush() error {
 	if err := w.uploading.wait(w.ctx); err != nil {
 		return err
 	}
-	return w.publish(1, 0)
+	return w.publishAll()
 }
 
 // Finish is like Flush, and then ends the workers and senders. It must be called exactly once, even
@@ -178,7 +178,7 @@ func (w *Writer) Finish() error {
 	close(w.full)
 	w.senders.Wait()
 	if w.ctx.Err() == nil {
-		w.Fail(w.publish(1, 0))
+		w.Fail(w.publishAll())
 	}
 
 	err := context.Cause(w.ctx)
@@ -377,13 +377,15 @@ func (w *Writer) notePackStored(r *pack.Manifest) {
 	}
 }
 
-// publish writes an index object if at least this many packs or chunks are in no index object yet. So publish(1, 0)
-// describes all remaining packs.
+// publish writes an index object if at least this many packs or chunks are in no index object yet.
 func (w *Writer) publish(packs, chunks int) error {
 	n, err := w.store.publish(w.ctx, packs, chunks)
 	w.uploaded.Add(n)
 	return err
 }
+
+// publishAll adds all uploaded packs to the index, however few they are.
+func (w *Writer) publishAll() error { return w.publish(1, 0) }
 
 // workCount counts unfinished jobs or packs. Its method wait blocks until the count is 0.
 type workCount struct {

@@ -66,7 +66,8 @@ func newPool(c Config) *pool {
 	return &pool{conf: c, byName: make(map[pack.Name]*entry), slots: make([]uint32, slots), tags: make([]byte, slots)}
 }
 
-// seed returns the seed for the checksum of the row at an offset of a block. So a row fits nowhere else.
+// seed returns the seed for the checksum of the row at an offset of a block. So a row that is read from the wrong place
+// fails its checksum.
 func seed(name pack.Name, offset int) uint32 { return numberAt(name[:], 0) + uint32(offset) }
 
 // encode returns the block of a pack.
