@@ -119,7 +119,7 @@ func (p *PartWriter) Write(b []byte) (int, error) {
 	for len(b) > 0 {
 		// Complete chunks are sealed without a copy.
 		if p.buffered == 0 && len(b) > ChunkSize {
-			if err := p.flush(b[:ChunkSize], false); err != nil {
+			if err := p.flush(b[:ChunkSize], moreFollows); err != nil {
 				return total - len(b), err
 			}
 			p.size += ChunkSize
@@ -128,7 +128,7 @@ func (p *PartWriter) Write(b []byte) (int, error) {
 		}
 
 		if p.buffered == ChunkSize {
-			if err := p.flush(p.buf[:ChunkSize], false); err != nil {
+			if err := p.flush(p.buf[:ChunkSize], moreFollows); err != nil {
 				return total - len(b), err
 			}
 			p.buffered = 0
@@ -141,6 +141,12 @@ func (p *PartWriter) Write(b []byte) (int, error) {
 	}
 	return total, nil
 }
+
+// The values for the parameter last of flush.
+const (
+	moreFollows = false
+	endOfPart   = true
+)
 
 // flush seals a chunk into buf and writes it. plain may be in buf.
 func (p *PartWriter) flush(plain []byte, last bool) error {
@@ -180,7 +186,7 @@ func (p *PartWriter) Close() error {
 		p.buf = getBuffer()
 	}
 
-	if err := p.flush(p.buf[:p.buffered], true); err != nil {
+	if err := p.flush(p.buf[:p.buffered], endOfPart); err != nil {
 		return err
 	}
 

@@ -11,7 +11,7 @@ import (
 )
 
 // A power cut can leave a name without a file on NTFS, and each access to it fails. Such a name must neither hide the
-// other objects of its folder, nor vanish without a word. So a listing shows it as an empty object.
+// other objects of its folder, nor be left out silently. So a listing shows it as an empty object.
 
 // readDamagedDir is like readDir, for a folder in which some objects cannot be described.
 func (f *Backend) readDamagedDir(dir string) ([]fs.DirEntry, error) {

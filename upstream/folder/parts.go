@@ -79,10 +79,13 @@ func (f *Backend) moveDurably(temp, dir, base string) error {
 	if err != nil {
 		return err
 	}
-	if err := f.move(temp, d, base, false); err != nil {
+	const ifAbsent = false
+	if err := f.move(temp, d, base, ifAbsent); err != nil {
 		return errors.Join(err, d.Close())
 	}
-	return errors.Join(f.syncRenamed(d, true), d.Close())
+
+	const deferred = true
+	return errors.Join(f.syncRenamed(d, deferred), d.Close())
 }
 
 // readUpload reads what StartMultipart wrote.

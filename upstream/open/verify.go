@@ -10,7 +10,7 @@ import (
 	"coffer/upstream"
 )
 
-// verifiedFor is how long a server counts as verified. It takes longer to exchange its disk.
+// verifiedFor is how long a server counts as verified. Exchanging the disk of a server takes longer than this.
 const verifiedFor = 5 * time.Second
 
 // verify returns b with the check of [Config].Verify. The result is an [upstream.ObjectBackend] if b is one.

@@ -106,7 +106,9 @@ func (s *Backend) complete(
 	}
 	var done minio.UploadInfo
 	err = s.retry.Do(ctx, again, func() error {
-		return s.write(ctx, name, o, 0, true, func(enabled features) (err error) {
+		const noChecksum features = 0
+		const canResend = true
+		return s.write(ctx, name, o, noChecksum, canResend, func(enabled features) (err error) {
 			var options minio.PutObjectOptions
 			setConditions(&options, o, enabled)
 			done, err = s.core.CompleteMultipartUpload(ctx, s.bucket, key, id, list, options)

@@ -34,7 +34,7 @@ func (l lock) hold(ctx context.Context, fn func() error) error {
 // commit makes the complete file temp the object name, if the conditions of o hold.
 func (b *Backend) commit(ctx context.Context, s *session, temp, name string, o upstream.PutOptions) error {
 	if !o.IfAbsent && o.IfMatch == "" {
-		return b.moveIn(ctx, s, temp, layout.Path(name), true)
+		return b.moveIn(ctx, s, temp, layout.Path(name), replaceExisting)
 	}
 
 	// Another write may have ended while this one was sending its body.
@@ -46,6 +46,9 @@ func (b *Backend) commit(ctx context.Context, s *session, temp, name string, o u
 		return b.moveIn(ctx, s, temp, layout.Path(name), !o.IfAbsent)
 	})
 }
+
+// replaceExisting is a value for the parameter replace of moveIn.
+const replaceExisting = true
 
 // moveIn renames temp to dst, a path of the layout, and creates the folder of dst if necessary. If a file exists at
 // dst, moveIn replaces it or returns ErrExists.

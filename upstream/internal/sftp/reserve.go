@@ -32,7 +32,7 @@ func (b *Backend) tidy(ctx context.Context, s *session) error {
 		return err
 	}
 	return b.write(ctx, s, layout.Reserve, fill, func(temp string) error {
-		return b.moveIn(ctx, s, temp, layout.Reserve, true)
+		return b.moveIn(ctx, s, temp, layout.Reserve, replaceExisting)
 	})
 }
 

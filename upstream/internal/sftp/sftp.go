@@ -100,7 +100,7 @@ func (b *Backend) writeMarker(ctx context.Context, s *session) error {
 		return err
 	}
 	return b.write(ctx, s, layout.Marker, fill, func(temp string) error {
-		return b.moveIn(ctx, s, temp, layout.Marker, true)
+		return b.moveIn(ctx, s, temp, layout.Marker, replaceExisting)
 	})
 }
 
@@ -160,7 +160,8 @@ func (b *Backend) createFolder(ctx context.Context, s *session, dir string) erro
 func (b *Backend) path(name string) string { return path.Join(cmp.Or(b.config.Path, "."), name) }
 
 // checkMounted returns ErrUnavailable if the marker is missing. The folder may then be the mount point of a disk that
-// is not mounted. If the folder is a copy without hidden files, checkMounted creates the marker again.
+// is not mounted. If only the marker is missing, and coffer.json is there, the folder was copied without its
+// hidden files. Then checkMounted creates the marker again.
 func (b *Backend) checkMounted(ctx context.Context, s *session) error {
 	err := s.stat(ctx, b.path(layout.Marker))
 	if !errors.Is(err, fs.ErrNotExist) {
