@@ -23,34 +23,34 @@ import (
 	"coffer/upstream"
 )
 
-// saved is the present backup of one folder: the newest complete backup, or a later checkpoint that continues it.
-type saved struct {
+// savedFolder is the present backup of one folder: the newest complete backup, or a later checkpoint that continues it.
+type savedFolder struct {
 	*snapshot.Snapshot
 	repo    *backup.Repo
 	host    string // the newest Host of its machine
-	machine string // the name that the user sees; see present and separate
+	machine string // the name that the user sees; see presentFolders and numberCollidingMachines
 
 	all  []choose.Backup // of its machine in repo
 	part choose.Part
 }
 
 // unfinished reports whether the folder has no complete backup in the repository.
-func (s saved) unfinished() bool {
+func (s savedFolder) unfinished() bool {
 	return !slices.ContainsFunc(s.all, func(b choose.Backup) bool { return b.Source == s.Source && !b.Incomplete })
 }
 
 // contents is what a disk can give: the backups of its folders, the reasons why files may be missing or old, and the
 // files of large losses.
 type contents struct {
-	saved []saved
+	saved []savedFolder
 	gaps  []choose.Gap
-	lost  []lost
+	lost  []lostFiles
 }
 
 // openBackups chooses the present backup of each folder that keys open on the disk b, and finds the files of large
 // losses. Damage to other backups becomes a gap. It returns an error only if no backup is usable.
 func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (contents, error) {
-	var list []saved
+	var list []savedFolder
 
 	// The search for lost files needs all backups with all keys, and the repository of each.
 	var sides []loss.Side
@@ -67,7 +67,7 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 
 		all, err := repo.Snapshots(ctx)
 		problem = errors.Join(problem, err)
-		list = addOlderKey(list, present(repo, all))
+		list = addOlderKey(list, presentFolders(repo, all))
 		for _, s := range all {
 			sides = append(sides, repo.Side(s))
 			repos[s] = repo
@@ -77,7 +77,7 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 		return contents{}, cmp.Or(problem, errors.New("there are no backups yet"))
 	}
 
-	separate(list)
+	numberCollidingMachines(list)
 	c := plan(ctx, list)
 	c.findLost(ctx, sides, repos)
 	if problem != nil {
@@ -85,16 +85,16 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 		c.addGap(report.Damage, text)
 	}
 	if len(c.saved) == 0 {
-		return contents{}, errors.New(strings.Join(c.texts(), " "))
+		return contents{}, errors.New(strings.Join(c.gapTexts(), " "))
 	}
 	return c, nil
 }
 
-// present returns the present backup of each folder of each machine in repo. all is sorted, oldest first.
+// presentFolders returns the present backup of each folder of each machine in repo. all is sorted, oldest first.
 //
 // A machine that was replaced counts as a part of its successor, whatever their names are. So its backups appear only
 // for the folders that the successor has never saved.
-func present(repo *backup.Repo, all []*snapshot.Snapshot) []saved {
+func presentFolders(repo *backup.Repo, all []*snapshot.Snapshot) []savedFolder {
 	// Group the backups by machine, the newest first. So own[0] is the newest backup of a machine. If several machines
 	// continue a backup, the machine with the same host name gets it.
 	var machines [][]choose.Backup
@@ -109,15 +109,15 @@ func present(repo *backup.Repo, all []*snapshot.Snapshot) []saved {
 			i = len(machines)
 			machines = append(machines, nil)
 		}
-		machines[i] = append(machines[i], choose.Backup{Snapshot: s, Top: top(s), Repo: repo})
+		machines[i] = append(machines[i], choose.Backup{Snapshot: s, Top: topDir(s), Repo: repo})
 	}
 
-	var list []saved
+	var list []savedFolder
 
 	for _, own := range slices.Backward(machines) {
 		folders := choose.Present(own, time.Time{})
 		for _, b := range slices.Backward(folders) {
-			s := saved{Snapshot: b.Snapshot, repo: repo, host: own[0].Host, machine: own[0].Host, all: own}
+			s := savedFolder{Snapshot: b.Snapshot, repo: repo, host: own[0].Host, machine: own[0].Host, all: own}
 
 			// Such a folder keeps the name of its own machine, and uses none of the successor's backups.
 			if b.Host != s.host && hiddenBySuccessor(b, folders) {
@@ -139,8 +139,9 @@ func hiddenBySuccessor(b choose.Backup, folders []choose.Backup) bool {
 	})
 }
 
-// top returns the path of the top directory of s. The output of a command has this path only in the name of its source.
-func top(s *snapshot.Snapshot) string {
+// topDir returns the path of the top directory of s. The output of a command has this path only in the name of its
+// source.
+func topDir(s *snapshot.Snapshot) string {
 	if s.Single && s.TopDir() == "/" {
 		return filepath.FromSlash(path.Dir(path.Join("/", s.Source)))
 	}
@@ -149,7 +150,7 @@ func top(s *snapshot.Snapshot) string {
 
 // plan chooses the files of each backup in list, so that a folder inside another one comes from its own backup. It
 // leaves out a folder if the backup of a folder around it has replaced its backups.
-func plan(ctx context.Context, list []saved) contents {
+func plan(ctx context.Context, list []savedFolder) contents {
 	var c contents
 	hosts := make(map[string][]choose.Backup)
 	for _, s := range list {
@@ -157,9 +158,10 @@ func plan(ctx context.Context, list []saved) contents {
 
 		// A backup with a newer key may have replaced some sources in this repository.
 		own := slices.DeleteFunc(slices.Clone(s.all), func(b choose.Backup) bool {
-			return !slices.ContainsFunc(list, func(o saved) bool { return o.repo == s.repo && o.Source == b.Source })
+			hasSource := func(o savedFolder) bool { return o.repo == s.repo && o.Source == b.Source }
+			return !slices.ContainsFunc(list, hasSource)
 		})
-		b := choose.Backup{Snapshot: s.Snapshot, Top: top(s.Snapshot), Repo: s.repo}
+		b := choose.Backup{Snapshot: s.Snapshot, Top: topDir(s.Snapshot), Repo: s.repo}
 		chosen, err := choose.Choose(ctx, own, choose.Request{Path: b.Covers()})
 		if err != nil {
 			c.gaps = append(c.gaps, choose.Unreadable(b, err))
@@ -189,8 +191,8 @@ func plan(ctx context.Context, list []saved) contents {
 	return c
 }
 
-// texts returns the text of each gap, without repetitions.
-func (c contents) texts() []string {
+// gapTexts returns the text of each gap, without repetitions.
+func (c contents) gapTexts() []string {
 	var all []string
 	for _, g := range c.gaps {
 		if !slices.Contains(all, g.Text) {
@@ -200,9 +202,9 @@ func (c contents) texts() []string {
 	return all
 }
 
-// separate numbers the machines of backups that must not be restored into the same folder: two backups of one folder,
-// and overlapping folders with different keys. A thief with the older key may have forged one of them.
-func separate(list []saved) {
+// numberCollidingMachines numbers the machines of backups that must not be restored into the same folder: two backups
+// of one folder, and overlapping folders with different keys. A thief with the older key may have forged one of them.
+func numberCollidingMachines(list []savedFolder) {
 	for i := range list {
 		s := &list[i]
 
@@ -215,8 +217,8 @@ func separate(list []saved) {
 	}
 }
 
-// collides reports whether [separate] must give s another machine name than other has.
-func (s saved) collides(other saved) bool {
+// collides reports whether [numberCollidingMachines] must give s another machine name than other has.
+func (s savedFolder) collides(other savedFolder) bool {
 	if !strings.EqualFold(osfs.FitPath(other.machine), osfs.FitPath(s.machine)) {
 		return false
 	}
@@ -230,7 +232,7 @@ func (s saved) collides(other saved) bool {
 }
 
 // topWithSlash returns the clean path of the top directory, which begins and ends with a slash.
-func (s saved) topWithSlash() string {
+func (s savedFolder) topWithSlash() string {
 	return strings.TrimSuffix(path.Clean("/"+s.TopDir()), "/") + "/"
 }
 
@@ -239,16 +241,16 @@ func (s saved) topWithSlash() string {
 // A backup with an older key never replaces a complete one with a newer key, because a thief may have forged it. If it
 // is much later, the list gets both, because the owner may have continued with the older key. "Much later" is a day or
 // more.
-func addOlderKey(list, older []saved) []saved {
+func addOlderKey(list, older []savedFolder) []savedFolder {
 	for _, s := range older {
-		sameFolder := func(o saved) bool {
+		sameFolder := func(o savedFolder) bool {
 			sameMachine := s.Continues(o.Snapshot) || o.Continues(s.Snapshot)
 			return sameMachine && o.Source == s.Source && o.repo != s.repo
 		}
 
 		// Leave s out if a newer key has this folder, unless s is complete and that backup is unfinished or a day
 		// older.
-		replaced := slices.ContainsFunc(list, func(o saved) bool {
+		replaced := slices.ContainsFunc(list, func(o savedFolder) bool {
 			recentEnough := !o.unfinished() && s.Time.Sub(o.Time) < 24*time.Hour
 			return sameFolder(o) && (s.unfinished() || recentEnough)
 		})
@@ -257,7 +259,7 @@ func addOlderKey(list, older []saved) []saved {
 		}
 
 		// s replaces an unfinished backup with a newer key. Otherwise, it becomes an additional entry.
-		unfinished := slices.IndexFunc(list, func(o saved) bool { return sameFolder(o) && o.unfinished() })
+		unfinished := slices.IndexFunc(list, func(o savedFolder) bool { return sameFolder(o) && o.unfinished() })
 		if unfinished >= 0 {
 			list[unfinished] = s
 		} else {

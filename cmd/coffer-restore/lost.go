@@ -11,10 +11,10 @@ import (
 	"coffer/backup/snapshot"
 )
 
-// lost contains the files of an open loss. A loss means that many files of a folder were deleted or encrypted. It is
-// open until the files are back, or the owner has accepted it.
-type lost struct {
-	of    saved
+// lostFiles contains the files of an open loss. A loss means that many files of a folder were deleted or encrypted. It
+// is open until the files are back, or the owner has accepted it.
+type lostFiles struct {
+	of    savedFolder
 	text  string // what has happened
 	found loss.Found
 	repos map[*snapshot.Snapshot]*backup.Repo
@@ -47,7 +47,7 @@ func (c *contents) findLost(ctx context.Context, all []loss.Side, repos map[*sna
 			c.addGap(loss.GapKind, notice.Text()+" This disk may not have all of them.")
 		}
 		if len(found.Lost) > 0 {
-			c.lost = append(c.lost, lost{of: s, text: notice.About(found).Text(), found: found, repos: repos})
+			c.lost = append(c.lost, lostFiles{of: s, text: notice.About(found).Text(), found: found, repos: repos})
 		}
 	}
 }

@@ -160,7 +160,7 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) error {
 	}
 	failed += unwritten
 
-	for _, text := range all.texts() {
+	for _, text := range all.gapTexts() {
 		say("! %s", text)
 	}
 	if err := restoreNewer(ctx, all, to); err != nil {
@@ -197,7 +197,7 @@ func (r *restorer) destination(given string) (string, error) {
 }
 
 // restoreFolder writes one backup below to. It returns the number of files that it could not write.
-func (r *restorer) restoreFolder(ctx context.Context, s saved, to string) (failed int, err error) {
+func (r *restorer) restoreFolder(ctx context.Context, s savedFolder, to string) (failed int, err error) {
 	say("%s on %s, saved %s: %s, %s", s.Source, s.machine, human.When(s.Time, time.Now()),
 		human.Count(s.Stats.Files, "file"), human.Size(s.Stats.Bytes))
 
@@ -221,7 +221,7 @@ func (r *restorer) restoreFolder(ctx context.Context, s saved, to string) (faile
 }
 
 // below returns the folder DIR/MACHINE/PATH, which receives the files of s.
-func (s saved) below(dir string) string {
+func (s savedFolder) below(dir string) string {
 	return filepath.Join(dir, osfs.FitPath(s.machine), osfs.FitPath(s.TopDir()))
 }
 
@@ -234,7 +234,7 @@ func sayFailed(result report.Report) {
 
 // restoreLost writes the files of the open losses into a separate folder, because the owner may have deleted them on
 // purpose. It returns the number of files that it could not write.
-func restoreLost(ctx context.Context, all []lost, to string) (failed int, err error) {
+func restoreLost(ctx context.Context, all []lostFiles, to string) (failed int, err error) {
 	for _, l := range all {
 		dir := l.of.below(filepath.Join(to, "Lost files"))
 		for _, part := range loss.Select(slices.Concat(l.found.Lost, l.found.Along), nil) {

@@ -174,7 +174,8 @@ func TestOlderKeys(t *testing.T) {
 	}
 	for want, days := range map[string][2][]int{"old 5 ": {nil, {1, 2, -5}}, "old 3 ": {{-4}, {1, 3}}, "new 5 ": {{4, -5}, {1, 4}}, "new 2 old 9 ": {{2}, {1, 8, 9}}} {
 		got := ""
-		for _, s := range addOlderKey(present(newer, at(days[0]...)), present(new(backup.Repo), at(days[1]...))) {
+		for _, s := range addOlderKey(presentFolders(newer, at(days[0]...)),
+			presentFolders(new(backup.Repo), at(days[1]...))) {
 			got += map[bool]string{true: "new", false: "old"}[s.repo == newer] + s.Time.Format(" 2 ")
 		}
 		if got != want {
@@ -186,11 +187,13 @@ func TestOlderKeys(t *testing.T) {
 // A backup with an older key may be forged, so it never gets into the folder of a backup with a newer key.
 func TestSeparate(t *testing.T) {
 	newer, older := new(backup.Repo), new(backup.Repo)
-	of := func(repo *backup.Repo, source, path string) saved {
-		return saved{Snapshot: &snapshot.Snapshot{Host: "pc", Source: source, Path: path}, repo: repo, machine: "pc"}
+	of := func(repo *backup.Repo, source, path string) savedFolder {
+		return savedFolder{Snapshot: &snapshot.Snapshot{Host: "pc", Source: source, Path: path}, repo: repo,
+			machine: "pc"}
 	}
-	list := []saved{of(newer, "home", "/home"), of(newer, "dump", "/home/app"), of(older, "invented", "/home/bin"), of(older, "srv", "/srv")}
-	separate(list)
+	list := []savedFolder{of(newer, "home", "/home"), of(newer, "dump", "/home/app"),
+		of(older, "invented", "/home/bin"), of(older, "srv", "/srv")}
+	numberCollidingMachines(list)
 	for i, want := range []string{"pc", "pc", "pc 2", "pc"} {
 		if list[i].machine != want {
 			t.Errorf("%s is restored as %q, want %q", list[i].Source, list[i].machine, want)

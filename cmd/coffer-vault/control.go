@@ -24,7 +24,8 @@ import (
 // socket returns the path of the control socket. Only root and the user that runs the server can open it.
 func socket(dir string) string { return filepath.Join(dir, "control") }
 
-// serveControl answers the commands of [ask] on the control socket until ctx is done. The command "/stop" calls stop.
+// serveControl answers the commands of [askServer] on the control socket until ctx is done. The command "/stop" calls
+// stop.
 func serveControl(ctx context.Context, dir string, n *node.Node, keys keystore.Location, stop func()) error {
 	// A server that was killed has left its socket.
 	os.Remove(socket(dir))
@@ -62,9 +63,9 @@ func serveMetrics(ctx context.Context, address string, registry *prometheus.Regi
 // errNotRunning means that no server answers on the control socket.
 var errNotRunning = errors.New("the server is not running")
 
-// ask sends a command to the server in dir. "/pairing" returns a new pairing code, "/status" a [node.Status], and
+// askServer sends a command to the server in dir. "/pairing" returns a new pairing code, "/status" a [node.Status], and
 // "/keys" a [keystore.Location].
-func ask(dir, command string, answer any) error {
+func askServer(dir, command string, answer any) error {
 	c := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext:       func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket(dir)) },

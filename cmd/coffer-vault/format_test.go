@@ -17,7 +17,7 @@ func TestExampleSettings(t *testing.T) {
 	}
 
 	dir := t.TempDir()
-	_, err = new(settings).prepare(dir)
+	_, err = new(settings).storeFlags(dir)
 	must(t, err)
 	written, err := readSettings(dir)
 	if err != nil || written.Format != example.Format {

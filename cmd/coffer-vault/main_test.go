@@ -179,7 +179,7 @@ func TestListenFollowsAddress(t *testing.T) {
 		{old: settings{Address: "pi:9000", Listen: ":8470"}, want: ":8470"},
 		{old: settings{Listen: "10.0.0.1:8470"}, flags: settings{Address: "pi:9000"}, want: "10.0.0.1:8470"},
 	} {
-		if got, err := c.old.with(&c.flags); err != nil || got.Listen != c.want {
+		if got, err := c.old.withFlags(&c.flags); err != nil || got.Listen != c.want {
 			t.Errorf("%+v with %+v: %+v, %v", c.old, c.flags, got, err)
 		}
 	}
@@ -294,7 +294,7 @@ func (m *machine) undoFirstStart() {
 }
 
 func (m *machine) answers() bool {
-	return ask(m.dir, "/status", new(any)) == nil
+	return askServer(m.dir, "/status", new(any)) == nil
 }
 
 // initToken makes a SoftHSM token, which the server uses like the token of a real HSM. But if SoftHSM is killed, it may
@@ -383,7 +383,7 @@ func TestRelativePIN(t *testing.T) {
 	must(t, os.WriteFile("module.so", nil, 0o600))
 	for range 2 { // the second time, the settings exist
 		s := &settings{HSM: keystore.Settings{Module: "./module.so", PINFile: "pin"}}
-		_, err := s.prepare(dir)
+		_, err := s.storeFlags(dir)
 		must(t, err)
 	}
 

@@ -26,11 +26,11 @@ func (a *app) status() *cobra.Command {
 // printStatus prints the state of the server in dir. It returns [errAttention] if the server has a problem.
 func printStatus(dir string) error {
 	var status node.Status
-	if err := ask(dir, "/status", &status); err != nil {
+	if err := askServer(dir, "/status", &status); err != nil {
 		return hinted(err, "start it: sudo coffer-vault up. If that fails, see: journalctl -u "+unit)
 	}
 	var keys keystore.Location
-	if err := ask(dir, "/keys", &keys); err != nil {
+	if err := askServer(dir, "/keys", &keys); err != nil {
 		return err
 	}
 	defer fmt.Println(" ", describeKeys(keys))

@@ -105,14 +105,14 @@ func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, err
 	// No flag sets Optional, so it must not count as a difference.
 	token.Optional = old.Optional
 	if token != old {
-		hint := undoWrongFlags(dir) + ". Otherwise " + beginAgain
+		hint := wrongFlagsHint(dir) + ". Otherwise " + beginAgainHint
 		return old, hinted(errors.New("this server has chosen its HSM or TPM already"), hint)
 	}
 	return old, nil
 }
 
-// undoWrongFlags returns the hint for settings that were recreated, and name another token than the one with the keys.
-func undoWrongFlags(dir string) string {
+// wrongFlagsHint returns the hint for settings that were recreated, and name another token than the one with the keys.
+func wrongFlagsHint(dir string) string {
 	return "if " + settingsFile(dir) + " was lost and then got wrong flags, delete it"
 }
 
@@ -156,9 +156,10 @@ func openKeys(dir string, s keystore.Settings) (*keystore.Store, error) {
 
 	switch {
 	case errors.Is(err, keystore.ErrOtherToken):
-		return nil, hinted(err, "connect the right one, or "+undoWrongFlags(dir)+". If the keys are lost, "+beginAgain)
+		return nil, hinted(err,
+			"connect the right one, or "+wrongFlagsHint(dir)+". If the keys are lost, "+beginAgainHint)
 	case errors.Is(err, keystore.ErrNoIdentity):
-		return nil, hinted(err, beginAgain)
+		return nil, hinted(err, beginAgainHint)
 	case errors.Is(err, keystore.ErrNoSoftHSM):
 		return nil, hinted(err, "install it: apt install softhsm2")
 	case errors.Is(err, keystore.ErrPINFile) && errors.Is(err, os.ErrNotExist) && s.Module != "":

@@ -148,13 +148,13 @@ func chooseSource(settings *config.User, args []string, as string, folder *confi
 	}
 
 	path := absolute(args[0])
-	known, err := setup.NewFolder(path)
+	defaults, err := setup.NewFolder(path)
 	if err != nil {
 		return err
 	}
-	folder.Path = known.Path
-	folder.Exclude = append(known.Exclude, folder.Exclude...)
-	folder.ExcludeCaches = known.ExcludeCaches
+	folder.Path = defaults.Path
+	folder.Exclude = append(defaults.Exclude, folder.Exclude...)
+	folder.ExcludeCaches = defaults.ExcludeCaches
 	return settings.Apart(path)
 }
 

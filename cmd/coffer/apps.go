@@ -11,9 +11,11 @@ import (
 	"coffer/machine/history"
 )
 
-// noteLoad prints a command for each database server at or below a restored path. The command loads the server's last
-// dump up to until, because a restore of files does not fill a database.
-func (a *app) noteLoad(ctx context.Context, m *machine.Machine, h *history.History, path string, until time.Time) {
+// noteHowToLoadDumps prints a command for each database server at or below a restored path. The command loads the
+// server's last dump up to until, because a restore of files does not fill a database.
+func (a *app) noteHowToLoadDumps(
+	ctx context.Context, m *machine.Machine, h *history.History, path string, until time.Time,
+) {
 	for _, f := range m.Settings.Folders {
 		s, ok := apps.Of(f)
 		_, inside := config.Within(path, s.Dir)

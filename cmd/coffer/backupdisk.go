@@ -160,9 +160,9 @@ func mountBackups(ctx context.Context, uuid string) (closedFolder string, err er
 // computer, the same person often has another user ID. It shows the command, and offers to run it if the desktop can
 // ask for an administrator's password.
 func (a *app) askTakeOver(ctx context.Context, folder string) error {
-	command := takeOver(folder)
+	command := takeOverCommand(folder)
 	what := "all files in " + folder
-	top := closedTop(folder)
+	top := unreadableTop(folder)
 	if top != "" {
 		command = fmt.Sprintf("sudo chown %d %s && %s", os.Getuid(), human.ShellWord(top), command)
 		what += ", and of the top folder of the disk"
@@ -199,8 +199,8 @@ func (a *app) askTakeOver(ctx context.Context, folder string) error {
 	return err
 }
 
-// closedTop returns the top of the disk with folder if this user may not read it, and otherwise "".
-func closedTop(folder string) string {
+// unreadableTop returns the top of the disk with folder if this user may not read it, and otherwise "".
+func unreadableTop(folder string) string {
 	top := filepath.Dir(folder)
 	if _, err := os.ReadDir(top); !errors.Is(err, fs.ErrPermission) || runtime.GOOS == "windows" {
 		return ""

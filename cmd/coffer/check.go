@@ -168,14 +168,14 @@ func (a *app) awaitTurn(ctx context.Context, m *machine.Machine) (release func()
 // damage, and [snapshot.ErrRollback] if the only problem is that backups have disappeared.
 func (a *app) checkRepository(
 	ctx context.Context, m *machine.Machine, t *machine.Target, repo *machine.Repository, f *checkFlags,
-) (c checked, err error) {
-	c.Target = repo.Name
+) (result checked, err error) {
+	result.Target = repo.Name
 	if f.accept {
 		repo.Accept()
 	}
 	release, err := a.awaitTurn(ctx, m)
 	if err != nil {
-		return c, err
+		return result, err
 	}
 	defer release()
 
@@ -188,7 +188,7 @@ func (a *app) checkRepository(
 			Others:   m.Others(ctx, t),
 			Progress: meter.update,
 		})
-		c.Repaired = &repaired
+		result.Repaired = &repaired
 	}
 
 	var report maintenance.CheckReport
@@ -199,26 +199,26 @@ func (a *app) checkRepository(
 	// Stop the bar first, because it would overwrite the result.
 	meter.stop()
 	if err != nil {
-		return c, fmt.Errorf("%s: %w", repo.Name, err)
+		return result, fmt.Errorf("%s: %w", repo.Name, err)
 	}
-	c.Report = &report
+	result.Report = &report
 
 	for _, gone := range report.Rollbacks {
 		a.note("! %s", gone)
 	}
 	if len(report.Rollbacks) > 0 && len(report.Problems) == 0 {
-		return c, fmt.Errorf("%s: %w", repo.Name, snapshot.ErrRollback)
+		return result, fmt.Errorf("%s: %w", repo.Name, snapshot.ErrRollback)
 	}
 
 	if len(report.Problems) == 0 {
-		a.printRepair(c.Repaired)
+		a.printRepair(result.Repaired)
 
 		// An empty repository that is no longer in use needs no line.
 		if repo.InUse || report.Snapshots > 0 {
 			a.done("%q is sound: %s, %s read.",
 				repo.Name, human.Count(report.Snapshots, "backup"), human.Size(report.Bytes))
 		}
-		return c, nil
+		return result, nil
 	}
 
 	a.printDamage(report.Problems)
@@ -228,7 +228,7 @@ func (a *app) checkRepository(
 			"Then connect your other targets and repair again. "+
 			"To give up what no target has: coffer check --repair --give-up")
 	}
-	return c, err
+	return result, err
 }
 
 // printRepair reports a repair that has left no damage. r may be nil. Giving files up earns no tick.

@@ -95,9 +95,9 @@ func outcomeAfter(err error) outcome {
 
 // gapOf describes an error as a gap. An error that means damage gets the kind [report.Damage] instead of kind.
 func gapOf(kind string, err error) report.Gap {
-	code, do := explain(err)
+	code, remedy := explain(err)
 	if code == exitDamaged {
 		kind = report.Damage
 	}
-	return report.Gap{Kind: kind, Text: human.Sentence(err.Error()), Hint: do}
+	return report.Gap{Kind: kind, Text: human.Sentence(err.Error()), Hint: remedy}
 }

@@ -279,7 +279,7 @@ func (a *app) applyContainerSettings(ctx context.Context, c containerSettings) (
 	if err := a.followMoves(ctx, m); err != nil {
 		return nil, err
 	}
-	return m, a.useEndpoint(ctx, m, true)
+	return m, a.claimEndpoint(ctx, m, true)
 }
 
 // containerTarget makes the settings of a target, and saves the access key of a bucket.

@@ -111,9 +111,9 @@ func flowOf(configFile string, do func(*app, context.Context) error) ask.Flow {
 		out := &lineWriter{tell: f.Tell}
 		a := &app{out: out, err: out, configFile: configFile, page: explainingFace{f}}
 
-		nameSettings := a.watchSettings()
+		reportChangedSettings := a.watchSettings()
 		err := do(a, upstream.LongTask(ctx))
-		nameSettings()
+		reportChangedSettings()
 
 		return resultFor(err)
 	}

@@ -102,7 +102,7 @@ func (a *app) reportGaps(gaps []report.Gap) error {
 func (a *app) findPath(ctx context.Context, h *history.History, path string, until time.Time, f *fromFlags) error {
 	v, err := h.At(ctx, path, until)
 	if err != nil {
-		return explainNotThen(ctx, h, path, until, err)
+		return explainNotBackedUp(ctx, h, path, until, err)
 	}
 	if v.Entry.Dir() {
 		return a.listFolder(ctx, h, path, v, until)

@@ -50,7 +50,7 @@ without a code says where a server is now. In a script, write the line to standa
 			return a.on(run)(cmd, args)
 		},
 	}
-	join.Flags().BoolVar(&f.fresh, "new", false,
+	join.Flags().BoolVar(&f.newVault, "new", false,
 		"leave your vault for the one of this line, or begin a new one with your server")
 	f.addFile(join)
 
@@ -110,12 +110,12 @@ type friendShown struct {
 // showFriends checks the vault, and prints what the user should know. With table, it also lists the friends.
 func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) error {
 	r, found := checkup.Vault(ctx, m, 0)
-	return a.printReport(r, found, table)
+	return a.printVaultReport(r, found, table)
 }
 
-// printReport prints the results of [checkup.Vault]. With table, it also lists the friends and the open invitations. r
-// is nil if this machine has no vault, or if the check has failed.
-func (a *app) printReport(r *client.Report, found []machine.Finding, table bool) error {
+// printVaultReport prints the results of [checkup.Vault]. With table, it also lists the friends and the open
+// invitations. r is nil if this machine has no vault, or if the check has failed.
+func (a *app) printVaultReport(r *client.Report, found []machine.Finding, table bool) error {
 	if r == nil {
 		if len(found) > 0 {
 			return errors.New(found[0].Text)
@@ -123,7 +123,7 @@ func (a *app) printReport(r *client.Report, found []machine.Finding, table bool)
 		return client.ErrNoVault
 	}
 
-	a.printFriends(found)
+	a.printVaultFindings(found)
 	out, t := friendsShown{Findings: append([]machine.Finding{}, found...)}, a.table()
 	if r.Candidacy != nil {
 		out.Code = r.Candidacy.Code.String()
@@ -175,7 +175,7 @@ func markOf(f machine.Finding) string {
 	return "!"
 }
 
-func (a *app) printFriends(found []machine.Finding) {
+func (a *app) printVaultFindings(found []machine.Finding) {
 	for _, f := range found {
 		a.printText("%s %s", markOf(f), human.Sentence(f.Text))
 		for line := range strings.Lines(strings.TrimSuffix(f.Fix, checkup.SeeFriends)) {
@@ -200,9 +200,9 @@ func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (e
 	v := m.VaultClient()
 	staleBefore := sheet.Check(m)
 	if a.interactive() {
-		f.joined, err = a.askLine(ctx, v, f.fresh)
+		f.joined, err = a.askLine(ctx, v, f.newVault)
 	} else {
-		f.joined, err = a.readLine(ctx, v, "-", f.fresh)
+		f.joined, err = a.readLine(ctx, v, "-", f.newVault)
 	}
 	if err != nil {
 		return err
@@ -220,7 +220,7 @@ func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (e
 }
 
 // askLine asks for an invitation until it works. Then there is no way back, because an invitation works only once.
-func (a *app) askLine(ctx context.Context, v *client.Client, fresh bool) (j *client.Joined, err error) {
+func (a *app) askLine(ctx context.Context, v *client.Client, newVault bool) (j *client.Joined, err error) {
 	q := ask.Question{
 		Title: "Enter your invitation",
 		Text: "It is a line with an address and a code. " +
@@ -229,7 +229,7 @@ func (a *app) askLine(ctx context.Context, v *client.Client, fresh bool) (j *cli
 	}
 	q.Check = func(answer ask.Answer) (err error) {
 		a.working("Calling the server")
-		j, err = a.useLine(ctx, v, answer[0], fresh)
+		j, err = a.useLine(ctx, v, answer[0], newVault)
 		return err
 	}
 	if _, err := a.question(ctx, q); err != nil {
@@ -241,17 +241,17 @@ func (a *app) askLine(ctx context.Context, v *client.Client, fresh bool) (j *cli
 }
 
 // readLine is like [app.useLine] for the line in a file. "-" is standard input.
-func (a *app) readLine(ctx context.Context, v *client.Client, file string, fresh bool) (*client.Joined, error) {
+func (a *app) readLine(ctx context.Context, v *client.Client, file string, newVault bool) (*client.Joined, error) {
 	line, err := a.readSecret(file)
 	if err != nil {
 		return nil, err
 	}
-	return a.useLine(ctx, v, line, fresh)
+	return a.useLine(ctx, v, line, newVault)
 }
 
 // useLine joins a vault with text, which is an address and a code, and tells the user the result. If this machine has a
-// vault, text may also be only the new address of a server. With fresh, the machine may change to another vault.
-func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh bool) (*client.Joined, error) {
+// vault, text may also be only the new address of a server. With newVault, the machine may change to another vault.
+func (a *app) useLine(ctx context.Context, v *client.Client, text string, newVault bool) (*client.Joined, error) {
 	_, codeErr := protocol.ParseCode(text)
 	text = strings.TrimSpace(text)
 	onlyAddress := text != "" && !strings.Contains(text, " ") && codeErr != nil
@@ -272,7 +272,7 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, fresh 
 		return nil, err
 	}
 
-	j, err := v.Join(ctx, line, firstName(), fresh)
+	j, err := v.Join(ctx, line, firstName(), newVault)
 	switch {
 	case is[*net.OpError](err):
 		return nil, hint(err, "Is the server on? If it is in another home, "+
@@ -396,7 +396,7 @@ func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string
 		a.printText("○ The cards on paper lack the new servers. Print yours again, and tell your friends: " +
 			"coffer password --card")
 	}
-	if err := a.printReport(after, found, false); err != nil {
+	if err := a.printVaultReport(after, found, false); err != nil {
 		return err
 	}
 	return a.offerSheet(ctx, staleBefore)

@@ -76,8 +76,8 @@ func (a *app) heirsFlow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	way := m.Ring.Profile().Heirs()
-	if way.Kit == nil {
+	method := m.Ring.Profile().Heirs()
+	if method.Kit == nil {
 		return a.heirsMake(ctx, m, "")
 	}
 	if err := a.heirsList(m); err != nil {
@@ -159,7 +159,7 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 	}
 
 	named := m.Settings.Heirs
-	var way keyring.Method
+	var method keyring.Method
 	askNames := func(ctx context.Context) error {
 		if !a.interactive() {
 			return nil
@@ -168,8 +168,8 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 	}
 	kit := keyring.NewKit(key)
 	give := func(ctx context.Context) error {
-		way = m.Ring.Profile().With(keyring.Method{Kind: keyring.MethodHeirs, Since: now(), Kit: kit}).Heirs()
-		return a.giveSheets(ctx, m, named, way, []int{1, 2, 3}, output)
+		method = m.Ring.Profile().With(keyring.Method{Kind: keyring.MethodHeirs, Since: now(), Kit: kit}).Heirs()
+		return a.giveSheets(ctx, m, named, method, []int{1, 2, 3}, output)
 	}
 	if err := ask.Steps(ctx, ask.Step{Name: "People", Run: askNames}, ask.Step{Name: "Sheets", Run: give}); err != nil {
 		return err
@@ -182,7 +182,7 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 		a.note("! The letter to your family was not written: %v", err)
 		letter = ""
 	}
-	if err := m.SetHeirs(ctx, named, way); err != nil {
+	if err := m.SetHeirs(ctx, named, method); err != nil {
 		return err
 	}
 
@@ -273,7 +273,7 @@ func (a *app) askHeirs(ctx context.Context, h *config.Heirs, disks []*machine.Ta
 // giveSheets opens the sheets of people for printing, or writes them into the folder output. Each sheet is a file of
 // its own, so that no printer puts two of them on one piece of paper. people are the numbers of the sheets, from 1.
 func (a *app) giveSheets(
-	ctx context.Context, m *machine.Machine, named config.Heirs, way keyring.Method, people []int, output string,
+	ctx context.Context, m *machine.Machine, named config.Heirs, method keyring.Method, people []int, output string,
 ) (err error) {
 	key := m.Ring.Key()
 	switch {
@@ -285,7 +285,7 @@ func (a *app) giveSheets(
 	}
 
 	// The sheets name the folders on the disks that contain the backups.
-	page := sheet.HeirPage{Owner: named.Owner, People: named.People, Place: named.Place, Made: way.Since}
+	page := sheet.HeirPage{Owner: named.Owner, People: named.People, Place: named.Place, Made: method.Since}
 	for _, t := range m.Targets() {
 		if t.Disk != "" && t.Path != "." && t.Path != "" && !slices.Contains(page.Folders, t.Path) {
 			page.Folders = append(page.Folders, t.Path)
@@ -294,7 +294,7 @@ func (a *app) giveSheets(
 
 	var files []ask.Paper
 	for _, p := range people {
-		pdf, err := page.PDF(way.Kit.Sheet(key, p))
+		pdf, err := page.PDF(method.Kit.Sheet(key, p))
 		if err != nil {
 			return err
 		}
@@ -315,7 +315,7 @@ func (a *app) giveSheets(
 		if err := s.Set(1, typed); err != nil {
 			return err
 		}
-		if s[0] != way.Kit.Sheet(key, first)[0] {
+		if s[0] != method.Kit.Sheet(key, first)[0] {
 			return errors.New("this is the number of another sheet")
 		}
 		return nil
@@ -369,7 +369,7 @@ func (a *app) writeSheets(m *machine.Machine, dir string, files []ask.Paper) err
 
 		// For a disk, refuse the whole disk, and not only the folder with the backups.
 		top, err := filepath.EvalSymlinks(t.Dir())
-		if d, away := disk.Find(t.Disk); away == nil {
+		if d, diskErr := disk.Find(t.Disk); diskErr == nil {
 			top = d.Path
 		}
 		if _, inside := config.Within(top, dir); inside && err == nil && t.Dir() != "" {
@@ -391,9 +391,9 @@ var errNoSheets = hint(errors.New("there are no sheets for this key"), "Make the
 
 // heirsPrint gives the owner existing sheets again: all three, or the one with a person's name or a number.
 func (a *app) heirsPrint(ctx context.Context, m *machine.Machine, name string, all bool, output string) error {
-	way := m.Ring.Profile().Heirs()
+	method := m.Ring.Profile().Heirs()
 	names := m.Settings.Heirs.Names()
-	if way.Kit == nil {
+	if method.Kit == nil {
 		return errNoSheets
 	}
 
@@ -410,7 +410,7 @@ func (a *app) heirsPrint(ctx context.Context, m *machine.Machine, name string, a
 			fmt.Sprintf("Name one of %s, or the number of a sheet, or use --all.", human.And(names)))
 	}
 
-	if err := a.giveSheets(ctx, m, m.Settings.Heirs, way, people, output); err != nil {
+	if err := a.giveSheets(ctx, m, m.Settings.Heirs, method, people, output); err != nil {
 		return err
 	}
 	a.printText("  If a stranger may have the lost sheet: coffer heirs replace")

@@ -46,7 +46,7 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 		all, err = changesAt(ctx, h, h.Resolve(ctx, absolute(path)))
 	}
 	if err != nil {
-		return explainNotThen(ctx, h, absolute(path), time.Time{}, err)
+		return explainNotBackedUp(ctx, h, absolute(path), time.Time{}, err)
 	}
 
 	t := a.table()

@@ -94,7 +94,7 @@ func (a *app) importTo(
 		imported := fmt.Sprintf("Imported %s to %q; %d were there already.",
 			human.Count(len(r.Snapshots), "backup"), t.Name, r.Present)
 		failed = errors.Join(failed, a.conclude(imported, imported, copyGaps(r)))
-		a.noteOthers(repo, r.Snapshots)
+		a.noteOtherMachines(repo, r.Snapshots)
 	}
 	return failed
 }
@@ -122,8 +122,8 @@ func copyGaps(r history.Copied) (gaps []report.Gap) {
 	return gaps
 }
 
-// noteOthers says how to see imported backups that belong to other machines.
-func (a *app) noteOthers(repo *backup.Repo, imported []*snapshot.Snapshot) {
+// noteOtherMachines says how to see imported backups that belong to other machines.
+func (a *app) noteOtherMachines(repo *backup.Repo, imported []*snapshot.Snapshot) {
 	own := repo.Own(imported)
 	var hosts []string
 	for _, s := range imported {

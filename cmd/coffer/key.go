@@ -115,7 +115,7 @@ func (a *app) writeKeyPage(m *machine.Machine, output string) error {
 		return err
 	}
 	a.done("%s opens everything. Print it, then delete the file.", output)
-	if gaps := page.gaps(); gaps != "" {
+	if gaps := page.unprintableNote(); gaps != "" {
 		a.printText("  %s", gaps)
 	}
 	return a.answer(keyPrinted{File: output})

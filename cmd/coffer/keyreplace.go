@@ -70,7 +70,7 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 			"coffer key replace --paper-key FILE")
 	case f.paperKey != "" && a.hasPaperKey(f.paperKey, m.Ring.Key()):
 		// An earlier run was interrupted after the switch.
-		err := a.spreadKey(ctx, m,
+		err := a.syncKeyToTargets(ctx, m,
 			f.paperKey+" contains the key that is in use. For another new key, choose a new file.")
 		err = errors.Join(err, a.reloadService(ctx, m.Settings))
 		return errors.Join(err, a.answer(keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}))
@@ -157,7 +157,7 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 	if err != nil {
 		return err
 	}
-	ways, err := a.keepNextKey(ctx, f, m, next)
+	ways, err := a.protectNextKey(ctx, f, m, next)
 	if err != nil {
 		return err
 	}
@@ -173,8 +173,8 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 		ready += "\n  Write \"old\" on the old paper, and keep both: the old one opens your older backups."
 	}
 	ready += "\n  The older backups stay. To delete them when the new ones are complete: coffer forget --old-key"
-	incomplete := a.spreadKey(ctx, m, ready)
-	return errors.Join(incomplete, a.keepPassword(ctx, &f.password, m), a.noteOldVote(m))
+	incomplete := a.syncKeyToTargets(ctx, m, ready)
+	return errors.Join(incomplete, a.storeCardOrRecovery(ctx, &f.password, m), a.noteOldVote(m))
 }
 
 // noteOldVote tells a friend of a vault that the new key does not have his vote yet.
@@ -189,10 +189,10 @@ func (a *app) noteOldVote(m *machine.Machine) error {
 	return err
 }
 
-// spreadKey tells the targets about the newest key, concludes with the text done, and says which targets still have the
-// old key. A target that returns an error is a gap. A target that does not answer is no gap, because its next backup
-// tells it.
-func (a *app) spreadKey(ctx context.Context, m *machine.Machine, done string) error {
+// syncKeyToTargets tells the targets about the newest key, concludes with the text done, and says which targets still
+// have the old key. A target that returns an error is a gap. A target that does not answer is no gap, because its next
+// backup tells it.
+func (a *app) syncKeyToTargets(ctx context.Context, m *machine.Machine, done string) error {
 	var gaps []report.Gap
 	var offline []*machine.Target
 	for _, t := range m.Targets() {
@@ -215,9 +215,9 @@ func (a *app) spreadKey(ctx context.Context, m *machine.Machine, done string) er
 	return incomplete
 }
 
-// keepNextKey prints the new key or protects it with a password, as the flags say. Without flags, it does what the user
-// has chosen for the old key. It returns the methods that open the new key.
-func (a *app) keepNextKey(
+// protectNextKey prints the new key or protects it with a password, as the flags say. Without flags, it does what the
+// user has chosen for the old key. It returns the methods that open the new key.
+func (a *app) protectNextKey(
 	ctx context.Context, f *replaceFlags, m *machine.Machine, next seal.Key,
 ) (ways []keyring.Method, err error) {
 	asks := f.paperKey == "" && f.password.file == ""
@@ -229,7 +229,7 @@ func (a *app) keepNextKey(
 		if asks {
 			a.printText("The new key needs a different password, because each card has its own ten tries.")
 		}
-		way, err := a.protect(ctx, &f.password, m.Settings, append([]seal.Key{next}, own...)...)
+		way, err := a.protectWithPassword(ctx, &f.password, m.Settings, append([]seal.Key{next}, own...)...)
 		if away := new(client.Unreachable); errors.As(err, &away) {
 			return nil, hint(err, "Try later, or use a paper key now: coffer key replace --paper-key FILE")
 		}
@@ -290,9 +290,10 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 		return a.reloadService(ctx, m.Settings)
 	}
 
-	unrecorded := recordUsed(m, f, nil)
-	incomplete := a.spreadKey(ctx, m, "This machine has the new key, too.")
-	err = errors.Join(unrecorded, incomplete, a.keepPassword(ctx, &f.password, m), a.reloadService(ctx, m.Settings))
+	unrecorded := recordUsedPage(m, f, nil)
+	incomplete := a.syncKeyToTargets(ctx, m, "This machine has the new key, too.")
+	err = errors.Join(unrecorded, incomplete, a.storeCardOrRecovery(ctx, &f.password, m))
+	err = errors.Join(err, a.reloadService(ctx, m.Settings))
 	f.password.yes = f.yes
 	return errors.Join(err, a.showCard(ctx, &f.password, m))
 }

@@ -77,14 +77,14 @@ func usersWithBackups() (names []string) {
 type command func(ctx context.Context, m *machine.Machine, args []string) error
 
 // on returns a function that opens this machine and calls do.
-func (a *app) on(do command) func(*cobra.Command, []string) error { return with(a.open, do) }
+func (a *app) on(do command) func(*cobra.Command, []string) error { return runWithMachine(a.open, do) }
 
 // onToWrite runs commands that change a target.
 func (a *app) onToWrite(do command) func(*cobra.Command, []string) error {
-	return with(a.openToWrite, do)
+	return runWithMachine(a.openToWrite, do)
 }
 
-func with(open func() (*machine.Machine, error), do command) func(*cobra.Command, []string) error {
+func runWithMachine(open func() (*machine.Machine, error), do command) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		m, err := open()
 		if err != nil {
@@ -167,9 +167,9 @@ func (a *app) history(ctx context.Context, m *machine.Machine, f *fromFlags) (*h
 	return h, err
 }
 
-// explainNotThen returns a clearer error than err if no backup before the chosen time contains path. The error says
+// explainNotBackedUp returns a clearer error than err if no backup before the chosen time contains path. The error says
 // whether path was first backed up later, or was deleted earlier.
-func explainNotThen(ctx context.Context, h *history.History, path string, until time.Time, err error) error {
+func explainNotBackedUp(ctx context.Context, h *history.History, path string, until time.Time, err error) error {
 	if !errors.Is(err, history.ErrNotBackedUp) {
 		return err
 	}

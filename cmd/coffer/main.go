@@ -72,10 +72,10 @@ func (a *app) execute(ctx context.Context, args []string) int {
 	root.SetArgs(args)
 
 	// The watch can begin only after cobra has parsed --config.
-	nameSettings := func() {}
-	root.PersistentPreRun = func(*cobra.Command, []string) { nameSettings = a.watchSettings() }
+	reportChangedSettings := func() {}
+	root.PersistentPreRun = func(*cobra.Command, []string) { reportChangedSettings = a.watchSettings() }
 	err := root.ExecuteContext(upstream.LongTask(ctx))
-	nameSettings()
+	reportChangedSettings()
 
 	// After a signal, each error counts as an interruption.
 	if ctx.Err() != nil && err != nil {

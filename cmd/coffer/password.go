@@ -24,11 +24,11 @@ import (
 
 // passwordFlags are the flags about a vault and a password, and what this run has done with them.
 type passwordFlags struct {
-	file  string
-	vault string // file with a line from a friend, or from the user's own server
-	card  string // file with the line on a card
-	fresh bool   // the line may be from another vault than the one of this machine
-	yes   bool   // the command has --yes
+	file     string
+	vault    string // file with a line from a friend, or from the user's own server
+	card     string // file with the line on a card
+	newVault bool   // the line may be from another vault than the one of this machine
+	yes      bool   // the command has --yes
 
 	// Each of these results is nil until this run has done its step.
 	joined       *client.Joined       // the result of joining a vault
@@ -148,14 +148,14 @@ func (a *app) setPassword(ctx context.Context, m *machine.Machine, f *passwordFl
 // newPasswordFor protects the key of a machine that is set up with a new password. It tells the targets, stores the
 // card on the disks, and gives it to the owner.
 func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwordFlags) error {
-	way, err := a.protect(ctx, f, m.Settings, m.Ring.State().Own...)
+	way, err := a.protectWithPassword(ctx, f, m.Settings, m.Ring.State().Own...)
 	if err != nil {
 		return err
 	}
 	if err := m.AddMethod(ctx, way); err != nil {
 		a.note("! %s", human.Sentence(err.Error()))
 	}
-	if err := a.keepPassword(ctx, f, m); err != nil {
+	if err := a.storeCardOrRecovery(ctx, f, m); err != nil {
 		return err
 	}
 
@@ -170,30 +170,30 @@ func (a *app) newPasswordFor(ctx context.Context, m *machine.Machine, f *passwor
 	return a.showCard(ctx, f, m)
 }
 
-// protect asks for a new password, and protects the first key with it and a vault. The other keys are the older ones.
-// If the machine has no vault, protect first joins one. It sets f.registration, and [app.showCard] gives the card to
-// the owner.
-func (a *app) protect(
+// protectWithPassword asks for a new password, and protects the first key with it and a vault. The other keys are the
+// older ones. If the machine has no vault, it first joins one. It sets f.registration, and [app.showCard] gives the
+// card to the owner.
+func (a *app) protectWithPassword(
 	ctx context.Context, f *passwordFlags, settings *config.User, keys ...seal.Key,
 ) (way keyring.Method, err error) {
 	v := keyring.Vault(settings.StateDir, keys...)
 	switch {
 	case f.joined != nil:
 	case f.vault != "":
-		f.joined, err = a.readLine(ctx, v, f.vault, f.fresh)
+		f.joined, err = a.readLine(ctx, v, f.vault, f.newVault)
 	case v.Joined():
 	case !a.interactive():
 		err = hint(usagef("which vault?"), "coffer password --vault FILE")
 	default:
-		f.joined, err = a.askLine(ctx, v, f.fresh)
+		f.joined, err = a.askLine(ctx, v, f.newVault)
 	}
 	if err != nil {
 		return way, err
 	}
 
 	// With a threshold of 1, a single server protects the password.
-	alone := f.joined != nil && f.joined.Threshold == 1
-	password, err := a.newPassword(ctx, f.file, alone, func(password string) error {
+	singleServer := f.joined != nil && f.joined.Threshold == 1
+	password, err := a.newPassword(ctx, f.file, singleServer, func(password string) error {
 		if len(keys) > 1 && keyring.Vault(settings.StateDir, keys[1:]...).Compare(password) == nil {
 			return hint(errors.New("this is the password of your old key"), "Choose another one. "+
 				"A thief of your machine can find out the old one, so change it wherever else you use it.")
@@ -232,10 +232,10 @@ func (a *app) protect(
 	return keyring.Method{Kind: keyring.MethodPassword, Since: now()}, nil
 }
 
-// keepPassword stores a new card on the disks. After a recovery, it lets this machine look after the password, and
-// replaces a card with which somebody else has made guesses. Call it after this machine has begun to use the key,
+// storeCardOrRecovery stores a new card on the disks. After a recovery, it lets this machine look after the password,
+// and replaces a card with which somebody else has made guesses. Call it after this machine has begun to use the key,
 // because the card is useless before. Then call [app.showCard].
-func (a *app) keepPassword(ctx context.Context, f *passwordFlags, m *machine.Machine) error {
+func (a *app) storeCardOrRecovery(ctx context.Context, f *passwordFlags, m *machine.Machine) error {
 	if f.registration != nil {
 		// After an error, the password works, and the hourly check tries again.
 		if err := m.KeepCard(ctx, f.registration.Card); err != nil {
@@ -306,8 +306,8 @@ func (a *app) printNewCard(f *passwordFlags, settings *config.User) {
 	}
 }
 
-// presentCard asks the vault for the card. With renew, it makes a new card.
-func (a *app) presentCard(ctx context.Context, m *machine.Machine, renew bool) (client.Card, error) {
+// fetchCard asks the vault for the card. With renew, it makes a new card.
+func (a *app) fetchCard(ctx context.Context, m *machine.Machine, renew bool) (client.Card, error) {
 	a.working("Asking the servers for your card")
 	card, err := m.Card(ctx, renew)
 	if errors.Is(err, client.ErrNoVault) && m.Ring.Profile().Has(keyring.MethodPassword) {
@@ -325,7 +325,7 @@ func (a *app) presentCard(ctx context.Context, m *machine.Machine, renew bool) (
 
 // printCard prints the card as a line, and records it. With renew, it makes a new card. It is not for the page.
 func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) error {
-	card, err := a.presentCard(ctx, m, renew)
+	card, err := a.fetchCard(ctx, m, renew)
 	if err != nil {
 		return err
 	}
@@ -340,7 +340,7 @@ func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) err
 
 // giveCard is like [app.printCard], but lets the owner print and confirm the card's page.
 func (a *app) giveCard(ctx context.Context, m *machine.Machine, renew bool) error {
-	card, err := a.presentCard(ctx, m, renew)
+	card, err := a.fetchCard(ctx, m, renew)
 	if err != nil {
 		return err
 	}
@@ -353,9 +353,11 @@ func (a *app) giveCard(ctx context.Context, m *machine.Machine, renew bool) erro
 	return err
 }
 
-// newPassword gets a password that check accepts from a file, or asks for it twice. alone means that one server
+// newPassword gets a password that check accepts from a file, or asks for it twice. singleServer means that one server
 // protects the password, so the question proposes one.
-func (a *app) newPassword(ctx context.Context, file string, alone bool, check func(string) error) (string, error) {
+func (a *app) newPassword(
+	ctx context.Context, file string, singleServer bool, check func(string) error,
+) (string, error) {
 	if file != "" || !a.interactive() {
 		password, err := a.password(ctx, file, "")
 		if err != nil {
@@ -380,7 +382,7 @@ func (a *app) newPassword(ctx context.Context, file string, alone bool, check fu
 			return nil
 		},
 	}
-	if alone {
+	if singleServer {
 		// Six words of the EFF's list have 77 bits, which is safe even if nothing limits the guesses.
 		q.Text = "As your password, use these six words, which nobody can guess."
 		q.Secret = []ask.Line{{Label: "Six words", Text: strings.Join(diceware.MustGenerate(6), " ")}}
@@ -436,6 +438,6 @@ func (a *app) renewPassword(ctx context.Context, m *machine.Machine) error {
 		return err
 	}
 	_, found := checkup.Vault(ctx, m, 0)
-	a.printFriends(found)
+	a.printVaultFindings(found)
 	return a.answer(passwordSet{OK: true})
 }

@@ -141,7 +141,7 @@ func (a *app) s3On(ctx context.Context, m *machine.Machine, listen string, yes b
 		details += fmt.Sprintf("\n  Give its new access key to S3 programs: %s", a.evalLine(first.AccessKey))
 	}
 	if stopped {
-		a.printText("○ The S3 endpoint is set up, but the service is not running. %s", startService())
+		a.printText("○ The S3 endpoint is set up, but the service is not running. %s", startServiceHint())
 		a.printText("  Then it answers at %s", details)
 	} else {
 		a.done("The S3 endpoint is on, at %s", details)
@@ -169,9 +169,9 @@ func describeEndpoint(s3 *config.S3) string {
 }
 
 // prepareEndpoint writes the address of the endpoint to the settings and to m. listen may be empty. Before that, it
-// checks the port, finds the target with the objects, tests this target, and claims it. yes allows it to stop the
+// checks the port, finds the target with the objects, tests this target, and claims it. takeOver allows it to stop the
 // endpoint of another machine.
-func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen string, yes bool) error {
+func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen string, takeOver bool) error {
 	s3 := &m.Settings.S3
 
 	// A new address may correct the settings. They are checked again below.
@@ -203,7 +203,7 @@ func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen st
 	if err := t.ProbeObjects(ctx); err != nil {
 		return err
 	}
-	if err := a.useEndpoint(ctx, m, yes); err != nil {
+	if err := a.claimEndpoint(ctx, m, takeOver); err != nil {
 		return err
 	}
 
@@ -281,9 +281,9 @@ func checkS3Settings(next *config.User) error {
 	return wrongArgument(err)
 }
 
-// useEndpoint makes sure that no other machine's endpoint uses the same target. If one does, it asks the user unless
-// yes is set. Then it takes the objects over, which stops the other endpoint.
-func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) error {
+// claimEndpoint makes sure that no other machine's endpoint uses the same target. If one does, it asks the user unless
+// takeOver is set. Then it takes the objects over, which stops the other endpoint.
+func (a *app) claimEndpoint(ctx context.Context, m *machine.Machine, takeOver bool) error {
 	t, err := m.EndpointTarget()
 	if err != nil {
 		// The settings of the endpoint have a fault, which the next steps report.
@@ -307,12 +307,12 @@ func (a *app) useEndpoint(ctx context.Context, m *machine.Machine, yes bool) err
 		return nil
 	}
 
-	if !yes && !a.interactive() {
+	if !takeOver && !a.interactive() {
 		return hint(err, "To stop it, and continue with its objects here: coffer s3 on --yes")
 	}
-	if !yes {
+	if !takeOver {
 		a.note("! %v", err)
-		if yes, err = a.yes(ctx, "Stop it, and continue with its objects here?"); err != nil || !yes {
+		if takeOver, err = a.yes(ctx, "Stop it, and continue with its objects here?"); err != nil || !takeOver {
 			return cmp.Or(err, errors.New("nothing was changed"))
 		}
 	}
@@ -331,7 +331,7 @@ func (a *app) checkObjects(ctx context.Context, m *machine.Machine, f *checkFlag
 	switch {
 	case errors.Is(err, service.ErrNotRunning):
 		err = errors.New("the objects of the S3 endpoint were not checked, because the service is not running")
-		return damage, hint(err, startService())
+		return damage, hint(err, startServiceHint())
 	case err != nil:
 		return damage, fmt.Errorf("checking the objects of the S3 endpoint: %w", err)
 	case len(damage.Lost)+len(damage.Foreign) == 0:
@@ -454,7 +454,7 @@ func (a *app) accessOf(ctx context.Context, m *machine.Machine, id string) (s3Ac
 
 	url, serving := endpoint(ctx, m.Settings)
 	if !serving {
-		a.note("! Nothing answers at %s yet. %s", url, startService())
+		a.note("! Nothing answers at %s yet. %s", url, startServiceHint())
 	}
 	return s3Access{Endpoint: url, Region: s3.Region, AccessKey: k.AccessKey, SecretKey: secret}, nil
 }

@@ -113,7 +113,7 @@ func (a *app) openBackups(ctx context.Context, f *recoverFlags, s *search, found
 
 	settings := &config.User{Targets: slices.Clone(found.targets)}
 	if !s.stolen.IsZero() {
-		if err := a.confirmAddresses(ctx, f, s, settings, found.noted); err != nil {
+		if err := a.confirmAddresses(ctx, f, s, settings, found.fromVault); err != nil {
 			return err
 		}
 	}
@@ -154,18 +154,18 @@ func (a *app) openRecovery(
 	}
 }
 
-// confirmAddresses removes the remote addresses in noted from the settings, unless the user confirms them. A thief can
-// store his own address in the vault's metadata, and his backend can claim any time for a backup. noted are the targets
-// from this metadata. If nobody can answer, the addresses go to s.unconfirmed.
+// confirmAddresses removes the remote addresses in fromVault from the settings, unless the user confirms them. A thief
+// can store his own address in the vault's metadata, and his backend can claim any time for a backup. fromVault are the
+// targets from this metadata. If nobody can answer, the addresses go to s.unconfirmed.
 func (a *app) confirmAddresses(
-	ctx context.Context, f *recoverFlags, s *search, settings *config.User, noted []config.Target,
+	ctx context.Context, f *recoverFlags, s *search, settings *config.User, fromVault []config.Target,
 ) error {
 	first := settings.Targets[0]
 	var confirmed []config.Target
 	for _, t := range settings.Targets {
 		remote := t.URL != "" || strings.HasPrefix(filepath.ToSlash(t.Path), "//")
 		switch {
-		case !remote || !slices.Contains(noted, t):
+		case !remote || !slices.Contains(fromVault, t):
 			confirmed = append(confirmed, t)
 		case !f.asks:
 			s.unconfirmed = append(s.unconfirmed, t)
@@ -248,9 +248,9 @@ func (a *app) askTheftTime(ctx context.Context, mistake error) (at time.Time, er
 
 // foundBackups is the result of [app.findBackups].
 type foundBackups struct {
-	targets []config.Target
-	noted   []config.Target // the targets from the vault's metadata
-	keys    []seal.Key      // they open the first target
+	targets   []config.Target
+	fromVault []config.Target // the targets from the vault's metadata
+	keys      []seal.Key      // they open the first target
 }
 
 // findBackups returns all targets that it finds, and their keys.
@@ -267,11 +267,11 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 
 	d := &getkey.Dialog{Typed: onDisk.typed}
 
-	// placeFirst means that the target is clear. Otherwise, the dialog gets the result of lookAtAll.
+	// targetIsClear means that the target is clear. Otherwise, the dialog gets the result of lookAtAll.
 	onlyDisk := len(targets) == 1 && f.password.card == "" && !onDisk.elsewhere
-	placeFirst := f.target != "" || named != nil || onlyDisk
+	targetIsClear := f.target != "" || named != nil || onlyDisk
 	var first config.Target
-	if placeFirst {
+	if targetIsClear {
 		if first, d.Public, err = a.chooseBackups(ctx, f, targets); err != nil {
 			return found, err
 		}
@@ -287,20 +287,20 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 	if found.keys, err = a.getKeys(ctx, f, d); err != nil {
 		return found, err
 	}
-	if found.noted, err = a.targetsOfMetadata(f, targets); err != nil {
+	if found.fromVault, err = a.targetsOfMetadata(f, targets); err != nil {
 		return found, err
 	}
-	targets = slices.Concat(targets, found.noted)
+	targets = slices.Concat(targets, found.fromVault)
 
 	// A wrong key must fail before the next question. But the right password is not in vain if only the disk is wrong.
 	a.working("Looking for your backups")
-	if placeFirst {
+	if targetIsClear {
 		_, err = a.lookAtNamed(ctx, first, found.keys...)
 	}
 
 	// If a key from the vault does not open the first target, look at the others, unless --target names that one.
 	mayTryOthers := d.Got != nil && f.target == "" && f.asks
-	if !placeFirst || (err != nil && mayTryOthers) {
+	if !targetIsClear || (err != nil && mayTryOthers) {
 		first, _, err = a.chooseBackups(ctx, f, targets, found.keys...)
 	}
 	if err != nil {
@@ -338,21 +338,21 @@ func (a *app) targetsOfMetadata(f *recoverFlags, known []config.Target) ([]confi
 	if f.password.recovered == nil {
 		return nil, nil
 	}
-	noted, err := machine.TargetsOfMetadata(f.password.recovered.Metadata, known...)
+	targets, err := machine.TargetsOfMetadata(f.password.recovered.Metadata, known...)
 	if err != nil || a.visiting {
-		return noted, err
+		return targets, err
 	}
 
-	for i, t := range noted {
+	for i, t := range targets {
 		if t.Keys == nil {
 			continue
 		}
-		if err := machine.SaveAccessKeys(a.configFile, &noted[i], t.Keys.Access, t.Keys.Secret); err != nil {
+		if err := machine.SaveAccessKeys(a.configFile, &targets[i], t.Keys.Access, t.Keys.Secret); err != nil {
 			return nil, fmt.Errorf("saving the access key of %q: %w", t.Name, err)
 		}
-		noted[i].Keys = nil
+		targets[i].Keys = nil
 	}
-	return noted, nil
+	return targets, nil
 }
 
 // findTargets returns the target that the user or the flags name, or otherwise the disks with backups. named may be
@@ -438,7 +438,7 @@ func explainClosed(folder string, err error) error {
 		return err
 	}
 	err = fmt.Errorf("%s belongs to another user of this machine", folder)
-	return hint(err, "If these are your backups: "+takeOver(folder))
+	return hint(err, "If these are your backups: "+takeOverCommand(folder))
 }
 
 // waitForTry implements [getkey.Dialog.Wait].

@@ -21,7 +21,7 @@ func (a *app) serviceCommand() *cobra.Command {
 		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
 			err := a.startService(ctx, m)
 			if errors.Is(err, service.ErrNoSystemd) {
-				return hint(err, startService())
+				return hint(err, startServiceHint())
 			}
 			if err == nil {
 				a.done("%s", runsByItself())

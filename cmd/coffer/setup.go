@@ -71,7 +71,7 @@ AWS_SECRET_ACCESS_KEY.`,
 		"back up to this `PLACE`: a folder, https://HOST/BUCKET, sftp://HOST/PATH or rclone:REMOTE:PATH")
 	fl.StringArrayVar(&f.folders, "folder", nil, "back up this `PATH`, not the home folder; repeat for several")
 	fl.BoolVar(&f.yes, "yes", false, "ask nothing")
-	addPrograms(cmd, &f.programs)
+	addProgramsFlag(cmd, &f.programs)
 	fl.StringVar(&f.paperKey, "paper-key", "", "write the paper key to this new `FILE`, which must not be backed up")
 	f.password.addFile(cmd)
 	f.password.addVault(cmd)
@@ -130,12 +130,12 @@ func (a *app) setup(ctx context.Context, f *setupFlags) error {
 	if err != nil {
 		return err
 	}
-	if err := a.keepPassword(ctx, &f.password, m); err != nil {
+	if err := a.storeCardOrRecovery(ctx, &f.password, m); err != nil {
 		return err
 	}
 	a.warnInSetup(f, checkup.DiskRisk(m.Targets()[0]))
 	a.prepareNewTarget(ctx, m.Targets()[0], plan.need, f.programs || f.yes)
-	return a.begin(ctx, m, f)
+	return a.finishSetup(ctx, m, f)
 }
 
 // warnInSetup is like [app.warn], but a guided setup leaves the commands out. The status repeats them.
@@ -177,15 +177,15 @@ func (a *app) chooseFirstTarget(ctx context.Context, f *setupFlags, plan *setupP
 	}
 }
 
-// planTarget makes t the target of the plan, and gets the key. With try, it also tests the target.
-func (a *app) planTarget(ctx context.Context, plan *setupPlan, t config.Target, try bool) error {
+// planTarget makes t the target of the plan, and gets the key. With testTarget, it also tests the target.
+func (a *app) planTarget(ctx context.Context, plan *setupPlan, t config.Target, testTarget bool) error {
 	plan.settings.Targets = []config.Target{t}
 	whole, err := plan.settings.Completed(filepath.Dir(a.configFile))
 	if err != nil {
 		return err
 	}
 	plan.key, err = setup.FirstKey(whole.StateDir)
-	if err != nil || !try {
+	if err != nil || !testTarget {
 		return err
 	}
 
@@ -318,9 +318,9 @@ func (a *app) chooseFolders(ctx context.Context, f *setupFlags, plan *setupPlan)
 	return nil
 }
 
-// begin starts the service, and concludes the setup.
-func (a *app) begin(ctx context.Context, m *machine.Machine, f *setupFlags) error {
-	answer, ready, err := a.start(ctx, m, &f.password)
+// finishSetup starts the service, and concludes the setup.
+func (a *app) finishSetup(ctx context.Context, m *machine.Machine, f *setupFlags) error {
+	answer, ready, err := a.startBackups(ctx, m, &f.password)
 
 	// The backups begin first, because the owner may stop at the card.
 	f.password.yes = f.yes
@@ -347,9 +347,11 @@ func (a *app) begin(ctx context.Context, m *machine.Machine, f *setupFlags) erro
 	return errors.Join(err, a.answer(setupResult{outcome: outcomeAfter(err), setUp: answer}))
 }
 
-// start starts the service. answer describes the machine for --json. ready is a text that says how backups begin. It is
-// empty if start has reported a problem of the service. A service that does not start is a gap.
-func (a *app) start(ctx context.Context, m *machine.Machine, f *passwordFlags) (answer setUp, ready string, err error) {
+// startBackups starts the service. answer describes the machine for --json. ready is a text that says how backups
+// begin. It is empty if startBackups has reported a problem of the service. A service that does not start is a gap.
+func (a *app) startBackups(
+	ctx context.Context, m *machine.Machine, f *passwordFlags,
+) (answer setUp, ready string, err error) {
 	// Without systemd, "coffer off" leaves the service running.
 	if err := a.reloadService(ctx, m.Settings); err != nil {
 		return answer, "", err
@@ -407,7 +409,7 @@ func (a *app) chooseWayIn(
 	byPassword := f.password.vault != ""
 
 	// An earlier setup may have left another vault.
-	f.password.fresh = true
+	f.password.newVault = true
 
 	asks := f.paperKey == "" && !f.yes && a.interactive()
 	paperWay := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
@@ -428,7 +430,7 @@ func (a *app) chooseWayIn(
 	}
 
 	if byPassword {
-		way, err := a.protect(ctx, &f.password, settings, key)
+		way, err := a.protectWithPassword(ctx, &f.password, settings, key)
 		if err != nil {
 			return nil, err
 		}

@@ -40,8 +40,8 @@ type sheetPage struct {
 	write, check ask.Question // show the secret for handwriting, and ask for all of it
 }
 
-// gaps names the words that the printed page lacks, or returns "".
-func (p sheetPage) gaps() string {
+// unprintableNote names the words that the printed page lacks, or returns "".
+func (p sheetPage) unprintableNote() string {
 	words := p.words.Handwritten()
 	if len(words) == 0 {
 		return ""
@@ -93,7 +93,7 @@ func (a *app) printPage(ctx context.Context, page sheetPage) error {
 	const text = "Then type these from the paper, so that coffer knows that it is readable."
 	_, err = a.question(ctx, ask.Question{
 		Title:  "Print the sheet",
-		Text:   strings.TrimSpace(text + "\n" + page.gaps()),
+		Text:   strings.TrimSpace(text + "\n" + page.unprintableNote()),
 		Papers: []ask.Paper{{Name: "coffer recovery sheet", PDF: pdf}},
 		Fields: []ask.Field{page.printed, numberField(page.facts)},
 	})
@@ -245,8 +245,8 @@ func (a *app) giveKeyPage(
 	return "", sheet.RecordKey(settings.StateDir, page.facts)
 }
 
-// because returns the first words of a screen that offers a stale page.
-func because(reason sheet.Reason) string {
+// stalePageText returns the first words of a screen that offers a stale page.
+func stalePageText(reason sheet.Reason) string {
 	return fmt.Sprintf("You need a new recovery sheet, because %s.", reason)
 }
 
@@ -258,7 +258,7 @@ func (a *app) renewKeyPage(
 	page := keyScreens(m.Settings, m.Ring.Key())
 	switch {
 	case reason != "":
-		page.why = because(reason)
+		page.why = stalePageText(reason)
 	// The owner also has a card and a password, so this page is not the only way in.
 	case sheet.Now(m).Card.ID != "":
 		page.why = "This sheet opens your backups without your password. Keep it in a safe place."
@@ -294,7 +294,7 @@ func (a *app) giveCardPage(
 ) (chosen string, err error) {
 	page := cardScreens(m, card)
 	if reason != "" && reason != sheet.NewCard {
-		page.why = because(reason)
+		page.why = stalePageText(reason)
 	}
 
 	chosen, err = a.givePage(ctx, page, other)
@@ -319,7 +319,7 @@ func (a *app) giveCardPage(
 func (a *app) renewCardPage(
 	ctx context.Context, m *machine.Machine, reason sheet.Reason, other ...ask.Choice,
 ) (chosen string, err error) {
-	card, err := a.presentCard(ctx, m, false)
+	card, err := a.fetchCard(ctx, m, false)
 	if err != nil {
 		return "", err
 	}
@@ -443,9 +443,9 @@ func (a *app) completeSheet(ctx context.Context, m *machine.Machine, made *clien
 	return err
 }
 
-// recordUsed records the page with which the owner has given m its key. found are the targets that she has named or
+// recordUsedPage records the page with which the owner has given m its key. found are the targets that she has named or
 // plugged in. It is nil on a machine that was set up before.
-func recordUsed(m *machine.Machine, f *recoverFlags, found []config.Target) error {
+func recordUsedPage(m *machine.Machine, f *recoverFlags, found []config.Target) error {
 	dir := m.Settings.StateDir
 	switch {
 	case f.usedHeirs:

@@ -13,8 +13,8 @@ import (
 	"coffer/internal/human"
 )
 
-// takeOver returns the command that lets this user read and write a folder of another user.
-func takeOver(folder string) string {
+// takeOverCommand returns the command that lets this user read and write a folder of another user.
+func takeOverCommand(folder string) string {
 	return fmt.Sprintf("sudo chown -R %s %s", human.ShellWord(userName()), human.ShellWord(folder))
 }
 

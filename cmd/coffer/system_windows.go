@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// takeOver returns the command that lets this user read and write a folder of another user.
-func takeOver(folder string) string {
+// takeOverCommand returns the command that lets this user read and write a folder of another user.
+func takeOverCommand(folder string) string {
 	return fmt.Sprintf(`icacls "%s" /grant "%s:(OI)(CI)F" /T`, folder, userName())
 }
 

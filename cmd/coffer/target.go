@@ -38,7 +38,7 @@ A bucket's access key comes from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or
 	}
 	add.Flags().StringVar(&name, "name", "", "call it `NAME`")
 	add.Flags().BoolVar(&withHistory, "history", false, "also copy the backups that you have")
-	addPrograms(add, &programs)
+	addProgramsFlag(add, &programs)
 
 	cmd := group("target", "Add, list, edit or remove disks, buckets and servers", add,
 		&cobra.Command{Use: "list", Short: "List the targets", RunE: a.on(a.targetList)},
@@ -149,7 +149,7 @@ func sizeOfFolders(ctx context.Context, m *machine.Machine) (size int64) {
 	return size
 }
 
-func addPrograms(cmd *cobra.Command, yes *bool) {
+func addProgramsFlag(cmd *cobra.Command, yes *bool) {
 	cmd.Flags().BoolVar(yes, "restore-programs", false,
 		"put restore programs on a FAT, exFAT or NTFS disk, so that any computer can restore your files")
 }

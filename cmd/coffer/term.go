@@ -84,8 +84,8 @@ func (a *app) printError(err error) {
 		mark = "\x1b[1;31m✗\x1b[0m"
 	}
 	fmt.Fprintf(a.err, "%s %s\n", mark, human.Printable(human.Sentence(err.Error())))
-	_, do := explain(err)
-	for line := range strings.Lines(do) {
+	_, remedy := explain(err)
+	for line := range strings.Lines(remedy) {
 		fmt.Fprintf(a.err, "  %s\n", human.Printable(strings.TrimSpace(line)))
 	}
 }
@@ -151,7 +151,7 @@ func markBytes(s string) string {
 // ask reads a line from the terminal.
 func (a *app) ask(ctx context.Context, prompt string) (string, error) {
 	fmt.Fprint(a.err, prompt)
-	return a.wait(ctx, func() (string, error) {
+	return a.readUntilDone(ctx, func() (string, error) {
 		var line []byte
 		one := make([]byte, 1)
 		// Read single bytes, because the next line may be a password that askSecret must read.
@@ -201,7 +201,7 @@ func (a *app) askSecret(ctx context.Context, prompt string) (string, error) {
 
 	fmt.Fprint(a.err, prompt)
 	defer fmt.Fprintln(a.err)
-	s, err := a.wait(ctx, func() (string, error) {
+	s, err := a.readUntilDone(ctx, func() (string, error) {
 		b, err := term.ReadPassword(fd)
 		return string(b), err
 	})
@@ -211,9 +211,9 @@ func (a *app) askSecret(ctx context.Context, prompt string) (string, error) {
 	return s, nil
 }
 
-// wait returns the result of read, or an error when ctx is done. Then read continues until the program ends, because
-// nothing can interrupt it.
-func (a *app) wait(ctx context.Context, read func() (string, error)) (string, error) {
+// readUntilDone returns the result of read, or an error when ctx is done. Then read continues until the program ends,
+// because nothing can interrupt it.
+func (a *app) readUntilDone(ctx context.Context, read func() (string, error)) (string, error) {
 	type answer struct {
 		s   string
 		err error

@@ -126,7 +126,7 @@ func (a *app) beginVisit(ctx context.Context, f *recoverFlags) (m *machine.Machi
 		}
 
 		m.Visit.Gaps = s.gaps()
-		m.Visit.Flags = f.repeat()
+		m.Visit.Flags = f.commandLine()
 		return nil
 	})
 	if err != nil {
@@ -145,8 +145,8 @@ func endVisit(m *machine.Machine) error {
 	return nil
 }
 
-// repeat returns the flags that the user has given to open the backups. Each begins with a space.
-func (f *recoverFlags) repeat() (flags string) {
+// commandLine returns the flags that the user has given to open the backups. Each begins with a space.
+func (f *recoverFlags) commandLine() (flags string) {
 	given := []struct{ name, value string }{
 		{name: "target", value: f.target},
 		{name: "paper-key", value: f.paperKey},

@@ -24,14 +24,14 @@ type pageLink struct {
 }
 
 func (a *app) webCommand() *cobra.Command {
-	var print bool
+	var onlyPrint bool
 	var f fromFlags
 	withMachine := a.onOrVisit(&f, a.withVisitGaps(func(ctx context.Context, m *machine.Machine, _ []string) error {
 		if f.Target != "" || f.Host != "" {
 			err := usagef("--target and --from are for a machine that is not set up")
 			return hint(err, "The page shows all targets and machines: coffer web")
 		}
-		return a.web(ctx, m, print)
+		return a.web(ctx, m, onlyPrint)
 	}))
 
 	cmd := &cobra.Command{
@@ -54,47 +54,47 @@ up. It changes no backup, and leaves no key or settings. It serves the page unti
 			if namesBackups || a.json || os.Geteuid() == 0 {
 				return withMachine(cmd, args)
 			}
-			return a.webOrWizard(cmd.Context(), print)
+			return a.webOrWizard(cmd.Context(), onlyPrint)
 		},
 	}
 	f.addFrom(cmd)
 	f.visit.addKey(cmd)
-	cmd.Flags().BoolVar(&print, "print", false, "only print the link")
+	cmd.Flags().BoolVar(&onlyPrint, "print", false, "only print the link")
 	return cmd
 }
 
 // webOrWizard shows a running setup, or the page of the service, or begins the wizard. The wizard is the page that
-// offers the setup and the recovery. With print, webOrWizard only prints the link.
-func (a *app) webOrWizard(ctx context.Context, print bool) error {
+// offers the setup and the recovery. With onlyPrint, webOrWizard only prints the link.
+func (a *app) webOrWizard(ctx context.Context, onlyPrint bool) error {
 	links, err := service.SetupLinks(ctx, config.UsualStateDir())
 	if err == nil {
-		return a.showLink(ctx, links, print)
+		return a.showLink(ctx, links, onlyPrint)
 	}
 
 	if a.isSetUp() {
 		links, err := a.linksOfService(ctx)
 		if err == nil {
-			return a.showLink(ctx, links, print)
+			return a.showLink(ctx, links, onlyPrint)
 		}
 
 		// Without a terminal, only a page can show the error.
-		if !a.fromIcon(print) {
+		if !a.fromIcon(onlyPrint) {
 			return err
 		}
 	}
 
 	return a.serveWizard(ctx, func(links service.Links) error {
 		a.note("Continue in the browser. Ctrl-C here stops coffer's page.")
-		return a.showLink(ctx, links, print)
+		return a.showLink(ctx, links, onlyPrint)
 	})
 }
 
 // web shows the page of a machine. For a visit, this process serves the page until ctx is done.
-func (a *app) web(ctx context.Context, m *machine.Machine, print bool) error {
+func (a *app) web(ctx context.Context, m *machine.Machine, onlyPrint bool) error {
 	if m.Visit != nil {
 		return service.ServeVisit(ctx, m, 0, func(links service.Links) error {
 			a.note("The page works until you press Ctrl-C here.")
-			return a.showLink(ctx, links, print)
+			return a.showLink(ctx, links, onlyPrint)
 		})
 	}
 
@@ -102,7 +102,7 @@ func (a *app) web(ctx context.Context, m *machine.Machine, print bool) error {
 	if err != nil {
 		return err
 	}
-	return a.showLink(ctx, links, print)
+	return a.showLink(ctx, links, onlyPrint)
 }
 
 // linksOfService returns links to the page of the service. It first starts a service that does not run, or that is
@@ -130,14 +130,14 @@ func (a *app) linksOfService(ctx context.Context) (service.Links, error) {
 }
 
 // fromIcon reports whether the user has a browser, but sees no output. A desktop writes that output to its log.
-func (a *app) fromIcon(print bool) bool {
+func (a *app) fromIcon(onlyPrint bool) bool {
 	hasBrowser := service.AtLogin || hasDesktop()
-	return hasBrowser && !print && !a.json && !isTerminal(a.out)
+	return hasBrowser && !onlyPrint && !a.json && !isTerminal(a.out)
 }
 
-// showLink prints a link to the page, and opens the page in a browser unless print is set.
-func (a *app) showLink(ctx context.Context, links service.Links, print bool) error {
-	if a.fromIcon(print) {
+// showLink prints a link to the page, and opens the page in a browser unless onlyPrint is set.
+func (a *app) showLink(ctx context.Context, links service.Links, onlyPrint bool) error {
+	if a.fromIcon(onlyPrint) {
 		if err := openPage(ctx, links); err != nil {
 			return hint(fmt.Errorf("opening a browser: %w", err), "To get a link instead: coffer web --print")
 		}
@@ -145,7 +145,7 @@ func (a *app) showLink(ctx context.Context, links service.Links, print bool) err
 	}
 
 	a.printText("%s", links.Secret)
-	if !print && !a.json && isTerminal(a.out) {
+	if !onlyPrint && !a.json && isTerminal(a.out) {
 		err := openPage(ctx, links)
 		if err != nil {
 			a.note("Open the link in a browser.")

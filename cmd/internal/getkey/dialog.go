@@ -77,8 +77,8 @@ var (
 // typedMark begins an answer that the person has typed instead of a choice.
 const typedMark = "typed:"
 
-// compare is the hint for a typing mistake.
-const compare = "Compare it with the paper."
+// compareHint is the hint for a typing mistake.
+const compareHint = "Compare it with the paper."
 
 // Keys asks how the person can open the backups, and returns the key. If it comes from a vault, the older keys follow.
 func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
@@ -153,8 +153,8 @@ func (d *Dialog) checkWay(ctx context.Context, way string) error {
 		return d.checkKits()
 	case !typed, beginsPaper(line):
 		return nil
-	case likeNumber(line):
-		return errhint.With(new(keyring.HeirSheet).Set(1, line), compare)
+	case looksLikeSheetNumber(line):
+		return errhint.With(new(keyring.HeirSheet).Set(1, line), compareHint)
 	}
 
 	// The typed line begins no paper. Use it as a card, or guess what it was meant to be, to explain the mistake.
@@ -167,7 +167,7 @@ func (d *Dialog) checkWay(ctx context.Context, way string) error {
 		return errhint.With(fmt.Errorf("this looks like a card: %w", cardErr), "Compare it with your card.")
 	default:
 		_, paperErr := keyring.ParsePaperLine(1, line)
-		return errhint.With(fmt.Errorf("this looks like a key: %w", paperErr), compare)
+		return errhint.With(fmt.Errorf("this looks like a key: %w", paperErr), compareHint)
 	}
 }
 
@@ -186,8 +186,8 @@ func beginsPaper(line string) bool {
 	return err == nil || keyring.BeginsSheet(line)
 }
 
-// likeNumber reports whether text is meant as a number of a sheet, even if it has a mistake.
-func likeNumber(text string) bool {
+// looksLikeSheetNumber reports whether text is meant as a number of a sheet, even if it has a mistake.
+func looksLikeSheetNumber(text string) bool {
 	return text != "" && len(text) < 10 && strings.Trim(text, "0123456789 ") == ""
 }
 
@@ -205,7 +205,7 @@ func (d *Dialog) askKey(ctx context.Context, first string) ([]seal.Key, error) {
 	for n := 1; n <= keyring.PaperLines; n++ {
 		check := func(text string) error {
 			_, err := keyring.ParsePaperLine(n, text)
-			return toCompare(err)
+			return withCompareHint(err)
 		}
 		q.Fields = append(q.Fields, ask.Field{Label: fmt.Sprintf("Line %d", n), Kind: ask.Code, Check: check})
 	}
@@ -224,12 +224,12 @@ func (d *Dialog) askKey(ctx context.Context, first string) ([]seal.Key, error) {
 	return []seal.Key{key}, nil
 }
 
-// toCompare adds a hint to a typing mistake, which may be nil.
-func toCompare(mistake error) error {
+// withCompareHint adds a hint to a typing mistake, which may be nil.
+func withCompareHint(mistake error) error {
 	if mistake == nil {
 		return nil
 	}
-	return errhint.With(mistake, compare)
+	return errhint.With(mistake, compareHint)
 }
 
 // askFields asks q until its checks accept the answer. Unless first is empty, it is the text of the first field. After
@@ -294,7 +294,7 @@ func (d *Dialog) sheetQuestion(title string, sheet *keyring.HeirSheet, other key
 		check := func(text string) error {
 			var s keyring.HeirSheet
 			if err := s.Set(n, text); err != nil {
-				return toCompare(err)
+				return withCompareHint(err)
 			}
 			if n == 1 && s[0] == other[0] {
 				return keyring.ErrSameSheet

@@ -54,7 +54,7 @@ func (d *Dialog) askCard(ctx context.Context) error {
 	// ParseCard needs an address, so any address serves to check the code alone.
 	checkCode := func(code string) error {
 		_, err := client.ParseCard("localhost " + code)
-		return toCompare(err)
+		return withCompareHint(err)
 	}
 
 	_, err := ask.Ask(ctx, d.Face, ask.Question{
@@ -68,7 +68,7 @@ func (d *Dialog) askCard(ctx context.Context) error {
 			addresses := strings.Fields(strings.ReplaceAll(answer[1], ",", " "))
 			card, err := client.ParseCard(strings.Join(addresses, ",") + " " + answer[0])
 			if err != nil {
-				return toCompare(err)
+				return withCompareHint(err)
 			}
 			return d.UseCard(ctx, card)
 		},
@@ -151,10 +151,10 @@ func (d *Dialog) tryAndWait(ctx context.Context) ([]seal.Key, error) {
 	for waits := 0; ; waits++ {
 		keys, err := d.try(ctx, d.Password)
 		away, ok := errors.AsType[*client.Unreachable](err)
-		slow := ok && !away.Retry.IsZero()
+		mustWait := ok && !away.Retry.IsZero()
 
 		// Honest servers count a guess after each wait, so more waits than remaining tries cannot help.
-		if !slow || waits == left {
+		if !mustWait || waits == left {
 			return keys, err
 		}
 		if err := d.Wait(ctx, away.Retry); err != nil {
