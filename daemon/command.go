@@ -32,7 +32,7 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 	defer c.mu.Unlock()
 	if c.users == 0 {
 		// Record the command After first, so that the next start runs it if the service is killed.
-		f.daemon.state.change(func(c *contents) { c.Owed[f.config.Name] = owed{f.config.After, f.config.User} })
+		f.daemon.state.change(func(c *contents) { c.Owed[f.config.Name] = owedCommand{f.config.After, f.config.User} })
 		if f.config.Before != "" {
 			err = f.daemon.config.shell(ctx, f.config.User, f.config.Before)
 		}
@@ -59,20 +59,20 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 // after runs the command After, even if the service is stopping. The caller holds commands.mu.
 func (f *folder) after() {
 	ctx := context.WithoutCancel(f.daemon.ctx)
-	fault := f.daemon.runAfterCommand(ctx, f.config.Name, owed{f.config.After, f.config.User})
+	fault := f.daemon.runAfterCommand(ctx, f.config.Name, owedCommand{f.config.After, f.config.User})
 	f.mu.Lock()
-	f.fault = fault
+	f.afterError = fault
 	f.mu.Unlock()
 }
 
-// owed is a command that must still run after a backup, even if the service is killed.
-type owed struct {
+// owedCommand is a command that must still run after a backup, even if the service is killed.
+type owedCommand struct {
 	After string `json:"after"`
 	User  string `json:"user,omitempty"`
 }
 
 // runAfterCommand runs an owed command and returns why it failed.
-func (d *Daemon) runAfterCommand(ctx context.Context, folder string, o owed) (fault string) {
+func (d *Daemon) runAfterCommand(ctx context.Context, folder string, o owedCommand) (fault string) {
 	if o.After != "" {
 		if err := d.config.shell(ctx, o.User, o.After); err != nil {
 			d.log.Error("the command after the backup failed", zap.String("folder", folder), zap.Error(err))

@@ -53,9 +53,9 @@ func (f *failed) add(err error) time.Duration {
 	return jitter(min(firstRetry<<min(f.Failures-1, 10), lastRetry), 4)
 }
 
-// jitter changes d at random, by up to d/part, so that many machines do not start together.
-func jitter(d time.Duration, part int64) time.Duration {
-	width := int64(d) / part
+// jitter changes d at random, by up to d/divisor, so that many machines do not start together.
+func jitter(d time.Duration, divisor int64) time.Duration {
+	width := int64(d) / divisor
 	return d - time.Duration(width) + time.Duration(rand.Int64N(2*width+1))
 }
 

@@ -29,9 +29,9 @@ type folder struct {
 	commands commands
 	watched  chan struct{} // closed once the watcher sees all changes
 
-	mu    sync.Mutex
-	watch WatchStatus
-	fault string // why the command after the last backup failed; "": it succeeded
+	mu         sync.Mutex
+	watch      WatchStatus
+	afterError string // why the command after the last backup failed; "": it succeeded
 }
 
 func newFolder(d *Daemon, c folderPlan) *folder {

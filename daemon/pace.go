@@ -168,9 +168,9 @@ func (c *changes) addRiders(paths []string) {
 	}
 }
 
-// promised returns the paths that a backup has saved for good. It drops the paths that have waited since before the
-// backup began. Otherwise, two targets would pass a busy file back and forth as a rider.
-func (c *changes) promised(paths []string, began time.Time) []string {
+// withoutStillWaiting returns the paths that a backup has saved for good. It drops the paths that have waited since
+// before the backup began. Otherwise, two targets would pass a busy file back and forth as a rider.
+func (c *changes) withoutStillWaiting(paths []string, began time.Time) []string {
 	waited := func(path string) bool {
 		p, waits := c.waiting[filepath.FromSlash(path)]
 		return waits && p.first.Before(began)

@@ -12,7 +12,7 @@ type ping struct {
 // pinged. A pending verdict is not sent, so the monitor raises its alarm if that verdict lasts.
 func (d *Daemon) pingMonitors(st *Status, pinged map[string]ping) {
 	for _, f := range st.Folders {
-		own := st.only(f)
+		own := st.forFolder(f)
 		next := ping{level: Verdict(own).Level(), saved: f.Saved}
 
 		// The fastest target must not speak for another one that is about to fail.

@@ -23,12 +23,12 @@ type Problem = notify.Problem
 const (
 	problemCheck = time.Minute
 
-	failingTold = time.Hour           // a target may fail for this time before anybody is told
-	awayTold    = 7 * 24 * time.Hour  // a disk may be unplugged for this time,
-	awayCalm    = 30 * 24 * time.Hour // or for this time, if another target is up to date
-	quietTold   = 3 * 24 * time.Hour  // a target may get no backups for this time
-	stuckTold   = 24 * time.Hour      // a backup may make no progress for this time, because it may read a huge file
-	busyTold    = 24 * time.Hour      // the backup of a busy database may have this age
+	failingGrace     = time.Hour           // a target may fail for this time before anybody is told
+	awayGrace        = 7 * 24 * time.Hour  // a disk may be unplugged for this time,
+	awayGraceIfSaved = 30 * 24 * time.Hour // or for this time, if another target is up to date
+	noBackupGrace    = 3 * 24 * time.Hour  // a target may get no backups for this time
+	stuckGrace       = 24 * time.Hour      // a backup may make no progress for this time, as with a huge file
+	busyGrace        = 24 * time.Hour      // the backup of a busy database may have this age
 )
 
 // problemRecord is the part of the state file about one problem. Its times are on the clock; 0 means never.
@@ -80,7 +80,7 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 				Kind:    "task",
 				Target:  t.Name,
 				Minor:   true,
-				After:   quietTold,
+				After:   noBackupGrace,
 				General: "a regular task fails",
 				Text:    fmt.Sprintf("The task %q fails at %q: %s.", x.Name, t.Name, x.Error),
 				Hint:    cmp.Or(x.Hint, "Look for the cause: coffer check"),
@@ -125,25 +125,25 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	if t.missing() {
 		p.Text = fmt.Sprintf("The folder of %q is missing. Nothing has reached it%s.", t.Name, since)
 		p.Hint = t.hint()
-		p.After = failingTold
+		p.After = failingGrace
 		return p, true
 	}
 
 	if t.Silent {
 		p.Text = fmt.Sprintf("%q does not answer. Nothing has reached it%s.", t.Name, since)
 		p.Hint = open.SilentHint
-		p.After = failingTold
+		p.After = failingGrace
 		return p, true
 	}
 
 	if !t.Here {
-		limit := awayTold
+		limit := awayGrace
 		allSaved := !slices.ContainsFunc(st.Folders, func(f FolderStatus) bool {
 			_, ok := savedAt(st, f.Name, now)
 			return !ok
 		})
 		if allSaved {
-			limit = awayCalm
+			limit = awayGraceIfSaved
 		}
 
 		// The ID is not "late", because the next backup after this time is not late.
@@ -164,7 +164,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 		p.Kind = "failing"
 		p.Cause = b.cause
 		p.Hint = b.Hint
-		p.After = failingTold
+		p.After = failingGrace
 		p.Text = fmt.Sprintf("Nothing has reached %q%s: %s.", t.Name, since, b.Error)
 		if b.cause == "full" || b.cause == "read-only" {
 			p.Text = fmt.Sprintf("%q is %s%s.", t.Name, b.cause, elsewhere(st, now))
@@ -173,10 +173,10 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	}
 
 	for _, b := range t.Backups {
-		if b.State == "running" && now.Sub(b.moved) >= stuckTold {
+		if b.State == "running" && now.Sub(b.progressAt) >= stuckGrace {
 			p.Text = fmt.Sprintf("%q does not answer. Nothing has reached it%s.", t.Name, since)
 			p.Hint = "Check its connection."
-			p.After = failingTold
+			p.After = failingGrace
 			return p, true
 		}
 
@@ -184,11 +184,11 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 		if b.State == "running" || b.Failures > 0 || excused {
 			continue
 		}
-		p.After = quietTold
+		p.After = noBackupGrace
 		if !b.Saved.IsZero() {
-			p.After = failingTold // the machine may have been off, and is catching up
+			p.After = failingGrace // the machine may have been off, and is catching up
 		}
-		if now.Sub(b.Saved) >= quietTold {
+		if now.Sub(b.Saved) >= noBackupGrace {
 			p.Text = fmt.Sprintf("Nothing has reached %q%s.", t.Name, since)
 			p.Hint = "Start a backup: coffer backup"
 			return p, true
@@ -216,7 +216,7 @@ func (t *TargetStatus) works() bool {
 
 // damage returns the first task that has found damage, or nil.
 func (t *TargetStatus) damage() *TaskStatus {
-	if i := slices.IndexFunc(t.Tasks, func(x TaskStatus) bool { return x.found }); i >= 0 {
+	if i := slices.IndexFunc(t.Tasks, func(x TaskStatus) bool { return x.foundDamage }); i >= 0 {
 		return &t.Tasks[i]
 	}
 	return nil
@@ -229,7 +229,7 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 			Kind:    "missing",
 			Folder:  f.Name,
 			Cause:   "missing",
-			After:   failingTold,
+			After:   failingGrace,
 			General: "a folder is missing",
 			Text:    f.Name + " is missing on this machine.",
 			Hint: fmt.Sprintf("Get it back: coffer restore %s. If you no longer need it: coffer remove %[1]s",
@@ -268,18 +268,18 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 		if dumpFailed {
 			p.Hint = cmp.Or(b.Hint, "Try it again: coffer backup "+human.ShellWord(f.Name))
 		} else {
-			p.After = failingTold
+			p.After = failingGrace
 		}
 		all = append(all, p)
 		break
 	}
 
-	if f.fault != "" {
+	if f.afterError != "" {
 		all = append(all, Problem{
 			Kind:    "command",
 			Folder:  f.Name,
 			General: "the command after a backup failed",
-			Text:    fmt.Sprintf("The command after the backup of %s failed: %s.", f.Name, f.fault),
+			Text:    fmt.Sprintf("The command after the backup of %s failed: %s.", f.Name, f.afterError),
 			Hint:    "Run it: " + f.settings.After,
 		})
 	}
@@ -295,7 +295,7 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 			Hint:    "List them: coffer backup " + human.ShellWord(f.Name),
 		})
 	}
-	if f.busy.Path != "" && now.Sub(f.busy.Version) > busyTold {
+	if f.busy.Path != "" && now.Sub(f.busy.Version) > busyGrace {
 		all = append(all, busyProblem(f, now))
 	}
 	return all
@@ -307,7 +307,7 @@ func busyProblem(f *FolderStatus, now time.Time) Problem {
 		Kind:    "busy",
 		Folder:  f.Name,
 		General: "a database is written to all the time",
-		After:   failingTold,
+		After:   failingGrace,
 		Text:    config.FolderName(f.busy.Path) + " is written to all the time. Its copy in the backup may be damaged.",
 		Hint:    `Stop its app for a moment each night. Set "before" and "after" for this folder: coffer config edit`,
 	}
@@ -372,7 +372,7 @@ func (d *Daemon) watchProblems() error {
 
 // tellProblems tells the user which problems have begun, ended or lasted since the last call.
 func (d *Daemon) tellProblems(st *Status) {
-	news, changed := d.state.note(d.problems(st, time.Now().Round(0)), d.clock(), d.Machine().Settings.Notify)
+	news, changed := d.state.updateProblems(d.problems(st, time.Now().Round(0)), d.clock(), d.Machine().Settings.Notify)
 	if changed || d.state.failed() != nil {
 		d.state.save()
 	}
@@ -398,8 +398,8 @@ func (d *Daemon) tellProblems(st *Status) {
 	}
 }
 
-// news tells the user something that is not a problem.
-func (d *Daemon) news(text string) {
+// tellNews tells the user something that is not a problem.
+func (d *Daemon) tellNews(text string) {
 	d.log.Info(text)
 	d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.News, Text: text})
 }
@@ -414,10 +414,10 @@ func (d *Daemon) Alert(what, hint string) {
 	d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: notify.Alert, Text: text})
 }
 
-// note replaces the recorded problems by those that were found now. It returns the messages that are due: problems that
-// have lasted long enough to be told, reminders, and solved problems. now is on [Daemon.clock]. changed means that the
-// state file needs an update.
-func (s *state) note(
+// updateProblems replaces the recorded problems by those that were found now. It returns the messages that are due:
+// problems that have lasted long enough to be told, reminders, and solved problems. now is on [Daemon.clock]. changed
+// means that the state file needs an update.
+func (s *state) updateProblems(
 	found []Problem, now time.Duration, policy config.Notify,
 ) (news map[notify.Change][]Problem, changed bool) {
 	news = make(map[notify.Change][]Problem)
@@ -428,44 +428,44 @@ func (s *state) note(
 	before := s.contents.Problems
 	all := make(map[string]problemRecord)
 	for _, p := range found {
-		k, old := before[p.ID]
+		record, known := before[p.ID]
 
 		// An urgent problem that returns is a new one, such as ransomware that encrypts the restored files.
-		returned := p.Urgent && k.Gone != 0
-		if !old || returned {
-			k = problemRecord{Since: now}
-			k.Problem.Since = time.Now().Round(0)
+		returned := p.Urgent && record.Gone != 0
+		if !known || returned {
+			record = problemRecord{Since: now}
+			record.Problem.Since = time.Now().Round(0)
 		}
-		p.Since = k.Problem.Since
-		k.Problem = p
-		k.Gone = 0
-		k.Once = p.Once
+		p.Since = record.Problem.Since
+		record.Problem = p
+		record.Gone = 0
+		record.Once = p.Once
 
-		told := k.NotifiedAt != 0
-		due := p.Urgent || now-k.Since >= max(p.After, after)
+		told := record.NotifiedAt != 0
+		due := p.Urgent || now-record.Since >= max(p.After, after)
 		switch {
 		case !told && due:
 			news[notify.Began] = append(news[notify.Began], p)
-			k.NotifiedAt = now
-		case told && !p.Once && remind > 0 && now-k.NotifiedAt >= max(p.After, p.Rarely, remind):
+			record.NotifiedAt = now
+		case told && !p.Once && remind > 0 && now-record.NotifiedAt >= max(p.After, p.Rarely, remind):
 			news[notify.Reminder] = append(news[notify.Reminder], p)
-			k.NotifiedAt = now
+			record.NotifiedAt = now
 		}
-		all[p.ID] = k
+		all[p.ID] = record
 	}
 
 	// Look at the problems that are gone. A problem that the user was never told of is dropped without a message.
-	for id, k := range before {
-		if _, here := all[id]; here || k.NotifiedAt == 0 {
+	for id, record := range before {
+		if _, here := all[id]; here || record.NotifiedAt == 0 {
 			continue
 		}
-		if k.Gone == 0 {
-			k.Gone = now
+		if record.Gone == 0 {
+			record.Gone = now
 		}
-		if now-k.Gone < after { // it may come back
-			all[id] = k
-		} else if !k.Once {
-			news[notify.Solved] = append(news[notify.Solved], k.Problem)
+		if now-record.Gone < after { // it may come back
+			all[id] = record
+		} else if !record.Once {
+			news[notify.Solved] = append(news[notify.Solved], record.Problem)
 		}
 	}
 

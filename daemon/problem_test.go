@@ -32,7 +32,8 @@ func TestRareReminder(t *testing.T) {
 	s, messages := new(state), 0
 	for n := range 400 {
 		now := time.Duration(n+1) * day
-		news, _ := s.note([]Problem{{ID: "heirs", Rarely: 365 * day}}, now, config.Notify{Remind: config.Interval(3 * day)})
+		news, _ := s.updateProblems([]Problem{{ID: "heirs", Rarely: 365 * day}}, now,
+			config.Notify{Remind: config.Interval(3 * day)})
 		messages += len(news)
 	}
 	if messages != 2 {
@@ -50,7 +51,7 @@ func TestProblemThatReturns(t *testing.T) {
 		messages := 0
 		for i, found := range [][]Problem{present, present, present, nil, present, present} {
 			now := time.Duration(i+1) * 5 * time.Minute
-			news, _ := s.note(found, now, policy)
+			news, _ := s.updateProblems(found, now, policy)
 			messages += len(news)
 		}
 

@@ -44,7 +44,7 @@ type contents struct {
 	Pause    time.Duration            `json:"pause,omitempty"` // its end on the clock, or untilResumed
 	Targets  map[string]*targetRecord `json:"targets"`
 	Problems map[string]problemRecord `json:"problems,omitempty"`
-	Owed     map[string]owed          `json:"owed,omitempty"` // by folder
+	Owed     map[string]owedCommand   `json:"owed,omitempty"` // by folder
 }
 
 // targetRecord is the part of the state file about one target.
@@ -81,7 +81,7 @@ func (d *Daemon) loadState() {
 		}
 	}
 
-	c := contents{Targets: make(map[string]*targetRecord), Problems: old.Problems, Owed: make(map[string]owed)}
+	c := contents{Targets: make(map[string]*targetRecord), Problems: old.Problems, Owed: make(map[string]owedCommand)}
 	maps.Copy(c.Targets, old.Targets)
 	maps.Copy(c.Owed, old.Owed)
 	d.state = &state{file: file, log: d.log, stamp: d.stamp, contents: c}

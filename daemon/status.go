@@ -54,10 +54,10 @@ type FolderStatus struct {
 	// InCloud is the number of files that are not backed up, because they exist only in the cloud.
 	InCloud int64 `json:"in_cloud,omitempty"`
 
-	inUse    int // those of the unreadable files that other programs have locked
-	busy     report.Busy
-	settings config.Folder
-	fault    string // why this command failed
+	inUse      int // those of the unreadable files that other programs have locked
+	busy       report.Busy
+	settings   config.Folder
+	afterError string // why this command failed
 }
 
 // WatchStatus says how well a folder is watched. All folders are also scanned regularly.
@@ -116,12 +116,12 @@ type BackupStatus struct {
 	Hint     string           `json:"hint,omitempty"`
 	Progress *report.Progress `json:"progress,omitempty"`
 
-	began   time.Time // of the running backup
-	moved   time.Time // when it last made progress
-	byHand  bool      // a person asked for it
-	cause   string
-	used    int64
-	overdue time.Time // until this time, a folder counts as up to date although its changes wait
+	began      time.Time // of the running backup
+	progressAt time.Time // when it last made progress
+	byHand     bool      // a person asked for it
+	cause      string
+	used       int64
+	overdue    time.Time // until this time, a folder counts as up to date although its changes wait
 }
 
 // Status describes the service at this moment.
@@ -149,8 +149,8 @@ func (d *Daemon) Status() Status {
 	parts := d.current.Load()
 	for _, t := range parts.targets {
 		// A folder or a backup may have disappeared without an event.
-		t.look()
-		t.verify()
+		t.probeFolder()
+		t.noticeLostBackups()
 
 		s := t.status()
 		for _, j := range t.jobs() {
@@ -208,7 +208,7 @@ func newKeyProgress(all []BackupStatus, now time.Time) string {
 func (f *folder) status(jobs []*job) FolderStatus {
 	s := FolderStatus{Name: f.config.Name, Path: f.config.Path, Missing: f.missing(), settings: f.config.Folder}
 	f.mu.Lock()
-	s.Watch, s.fault = f.watch, f.fault
+	s.Watch, s.afterError = f.watch, f.afterError
 	f.mu.Unlock()
 	for _, j := range jobs {
 		j.mu.Lock()
@@ -250,7 +250,7 @@ func (t *target) status() TargetStatus {
 	s.Busy = t.working > 0 || soon
 	s.Silent = t.silent
 	s.Locked = t.config.Disk != "" && !t.here && !t.connected && disk.AnyLocked()
-	if t.refused {
+	if t.mountFailed {
 		s.Mount = mountCommand(t.daemon.config.device(t.config.Disk))
 	}
 	s.SafeToRemove = t.config.Disk != "" && t.here && !s.Busy && !held && t.flushed
@@ -286,7 +286,7 @@ func (j *job) status(now time.Time) BackupStatus {
 		s.State = "running"
 		s.Progress = j.turn.progress
 		s.began = j.turn.began
-		s.moved = j.turn.moved
+		s.progressAt = j.turn.progressAt
 		s.byHand = j.turn.byHand
 		s.Changed = earliest(s.Changed, j.turn.saving.oldest())
 		due = earliest(due, j.turn.saving.due())

@@ -17,11 +17,11 @@ const (
 	afterSleep = 10 * time.Second // time for the network to come back
 )
 
-// held is the reason why automatic backups and tasks over the network must wait, such as "on battery". It does not stop
-// a backup that a person asked for.
-type held string
+// holdError is the reason why automatic backups and tasks over the network must wait, such as "on battery". It does not
+// stop a backup that a person asked for.
+type holdError string
 
-func (h held) Error() string { return string(h) }
+func (h holdError) Error() string { return string(h) }
 
 // watchConditions looks regularly whether backups must wait or can begin. So no other part has to notice that a pause
 // has ended, that the machine is on battery or has slept, or that a user has set the clock. It also proves to the
@@ -33,8 +33,8 @@ func (d *Daemon) watchConditions() error {
 
 	for {
 		// Take the lock of each job before the beat. A deadlock then stops the beats, and the watchdog notices it.
-		now := d.current.Load()
-		for _, j := range now.jobs {
+		inUse := d.current.Load()
+		for _, j := range inUse.jobs {
 			j.saved()
 		}
 		up := d.clock()
@@ -47,12 +47,12 @@ func (d *Daemon) watchConditions() error {
 		}
 
 		d.lookAtPower(d.Machine())
-		for _, t := range now.targets {
-			if why := t.hold(); why != "" {
-				t.stop(held(why))
+		for _, t := range inUse.targets {
+			if why := t.holdReason(); why != "" {
+				t.stop(holdError(why))
 			}
 			if !t.isHere() {
-				t.look()
+				t.probeFolder()
 			}
 
 			// This call flushes a disk that a command has used. The user may wait to be told that it can be unplugged.
@@ -62,7 +62,7 @@ func (d *Daemon) watchConditions() error {
 		// The daemon's clock includes sleep, and time.Since does not. So their difference is the time asleep.
 		if slept := d.clock() - up - time.Since(awake); slept >= sleepLimit {
 			d.log.Info("machine slept", zap.Duration("for", slept))
-			for _, t := range now.targets { // another operating system may have changed the files
+			for _, t := range inUse.targets { // another operating system may have changed the files
 				t.catchUp(jitter(afterSleep, 2))
 			}
 		}

@@ -18,8 +18,8 @@ import (
 	"coffer/upstream"
 )
 
-// errRoom stops a long backup so that another folder gets its turn.
-var errRoom = errors.New("another folder is waiting")
+// errMakeRoom stops a long backup so that another folder gets its turn.
+var errMakeRoom = errors.New("another folder is waiting")
 
 const (
 	backupSlots = 2                // number of backups that run at one target at the same time, next to a long one
@@ -41,9 +41,9 @@ type target struct {
 	daemon       *Daemon
 	config       targetPlan
 	currentStore atomic.Value // store
-	looking      sync.Mutex   // held while look waits for the folder; protects looked
+	looking      sync.Mutex   // held while probeFolder waits for the folder; protects looked
 	looked       time.Time
-	inspecting   sync.Mutex    // held during inspect
+	inspecting   sync.Mutex    // held during checkPrograms
 	slots        chan struct{} // has room for the running backups
 	longSlot     chan struct{} // has room for one long backup; see acquireSlot
 
@@ -51,11 +51,11 @@ type target struct {
 	here        bool // the disk is mounted, or the folder existed at the last access
 	silent      bool // the folder is on a share that did not answer the last look
 	connected   bool // the disk is plugged in, mounted or not
-	refused     bool // the service cannot mount the disk
+	mountFailed bool // the service cannot mount the disk
 	disk        disk.Disk
-	doubted     time.Time // see [backup.BackupOptions]
+	suspectedAt time.Time // see [backup.BackupOptions]
 	pluggedInAt time.Time // when the disk was plugged in; zero: no message about it is due
-	told        bool      // the user was told to keep the disk plugged in
+	toldToKeep  bool      // the user was told to keep the disk plugged in
 	working     int       // number of backups and tasks that run or wait for their turn
 	flushed     bool      // the disk contains everything that was written
 	released    time.Time // identifies the last holder whose writes were flushed; see usedByOthers
@@ -81,7 +81,7 @@ func newTarget(d *Daemon, c targetPlan, at store) *target {
 	t.currentStore.Store(at)
 	t.delayTasks()
 	if disks, err := d.config.disks(); err == nil && c.Disk != "" {
-		t.lookFor(disks)
+		t.updateMounted(disks)
 		t.pluggedInAt = time.Time{} // the user did not plug it in just now
 	}
 	return t
@@ -132,8 +132,8 @@ func (t *target) catchUp(wait time.Duration) {
 	t.delayTasks()
 }
 
-// hold returns why automatic backups and tasks at the target must wait, or "".
-func (t *target) hold() string {
+// holdReason returns why automatic backups and tasks at the target must wait, or "".
+func (t *target) holdReason() string {
 	if !t.config.Network {
 		return ""
 	}
@@ -154,7 +154,7 @@ func (d *Daemon) lookForDisks() {
 		if t.config.Disk == "" {
 			continue
 		}
-		changed := t.lookFor(disks)
+		changed := t.updateMounted(disks)
 
 		// Mount a new disk, unless the desktop does it first.
 		if t.appeared() {
@@ -165,7 +165,7 @@ func (d *Daemon) lookForDisks() {
 		}
 
 		if t.isHere() {
-			t.returned()
+			t.resumeBackups()
 			continue
 		}
 		d.log.Info("disk unplugged", zap.String("target", t.config.Name))
@@ -175,24 +175,24 @@ func (d *Daemon) lookForDisks() {
 	}
 }
 
-// returned starts the backups to a target that is available again.
-func (t *target) returned() {
+// resumeBackups starts the backups to a target that is available again.
+func (t *target) resumeBackups() {
 	t.daemon.log.Info("target connected", zap.String("target", t.config.Name))
 	e := Event{Kind: PluggedIn, Target: t.config.Name}
 	if t.config.Disk == "" {
 		e.Result = fmt.Sprintf("The folder of %q is back", t.config.Name)
 	}
 	t.daemon.events.publish(e)
-	t.doubt()
-	t.inspect()
+	t.suspectDataLoss()
+	t.checkPrograms()
 	t.catchUp(0)
 }
 
-// doubt makes the next backup look for data that the target has lost while it was away or failing.
-func (t *target) doubt() {
+// suspectDataLoss makes the next backup look for data that the target has lost while it was away or failing.
+func (t *target) suspectDataLoss() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.doubted = time.Now()
+	t.suspectedAt = time.Now()
 }
 
 // lostData backs up all folders again, because each may have had files in the lost packs. A command tells the user
@@ -201,38 +201,38 @@ func (t *target) lostData(byHand bool) {
 	if !byHand {
 		const text = "%q has lost data. coffer saves your files again, but older backups may be damaged: " +
 			"coffer check --repair"
-		t.daemon.news(fmt.Sprintf(text, t.config.Name))
+		t.daemon.tellNews(fmt.Sprintf(text, t.config.Name))
 	}
 	t.catchUp(0)
 }
 
-func (t *target) lastDoubt() time.Time {
+func (t *target) lastSuspicion() time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.doubted
+	return t.suspectedAt
 }
 
-// inspect checks the restore programs on a disk or in a folder, which someone may have changed. It works in the
+// checkPrograms checks the restore programs on a disk or in a folder, which someone may have changed. It works in the
 // background, even during a pause. Until it ends, the disk is not safe to remove.
-func (t *target) inspect() {
+func (t *target) checkPrograms() {
 	if t.config.Network || t.config.Of != "" || !t.isHere() {
 		return
 	}
-	done := t.use()
+	done := t.beginUse()
 	go func() { // the service does not wait for it, because a network share may hang
 		defer done()
 		t.inspecting.Lock()
 		defer t.inspecting.Unlock()
 		if text := t.store().CheckPrograms(); text != "" {
-			t.daemon.news(text)
+			t.daemon.tellNews(text)
 		}
 	}()
 }
 
-// look checks whether a target that is a folder still exists and answers, so that the status is up to date. It does
-// nothing while another look runs, or shortly after one. It waits at most lookLimit, because a share may hang. The look
-// then continues in the background.
-func (t *target) look() {
+// probeFolder checks whether a target that is a folder still exists and answers, so that the status is up to date. It
+// does nothing while another look runs, or shortly after one. It waits at most lookLimit, because a share may hang. The
+// look then continues in the background.
+func (t *target) probeFolder() {
 	if t.config.Disk != "" || t.config.Network || !t.looking.TryLock() {
 		return
 	}
@@ -270,17 +270,17 @@ func (t *target) setAnswers(answers bool) {
 	t.mu.Unlock()
 
 	if back {
-		t.doubt()
+		t.suspectDataLoss()
 		for _, j := range t.jobs() {
 			j.retry()
 		}
 	}
 }
 
-// verify compares the records of the jobs with the last listing of the target, which a command may have changed. A job
-// whose last snapshot is gone makes a new backup. The state file needs no update, because the next service verifies it,
-// too.
-func (t *target) verify() {
+// noticeLostBackups compares the records of the jobs with the last listing of the target, which a command may have
+// changed. A job whose last snapshot is gone makes a new backup. The state file needs no update, because the next
+// service verifies it, too.
+func (t *target) noticeLostBackups() {
 	// Read the records first. Otherwise, a backup that ends just now would be missing from the listing.
 	saved := make(map[*job]string)
 	for _, j := range t.jobs() {
@@ -294,7 +294,7 @@ func (t *target) verify() {
 	listed := t.store().Listed()
 	for j, snapshot := range saved {
 		if !slices.Contains(listed, snapshot) {
-			j.lose(snapshot)
+			j.noteSnapshotGone(snapshot)
 		}
 	}
 }
@@ -311,7 +311,7 @@ func (t *target) setPresent(here bool) {
 	switch {
 	case !changed:
 	case here:
-		t.returned()
+		t.resumeBackups()
 	default:
 		t.daemon.log.Info("folder not found", zap.String("target", t.config.Name))
 		t.daemon.events.publish(Event{
@@ -322,9 +322,9 @@ func (t *target) setPresent(here bool) {
 	}
 }
 
-// lookFor records whether the target's disk is among the mounted disks, and reports whether this has changed.
-func (t *target) lookFor(disks []disk.Disk) bool {
-	i := slices.IndexFunc(disks, t.on)
+// updateMounted records whether the target's disk is among the mounted disks, and reports whether this has changed.
+func (t *target) updateMounted(disks []disk.Disk) bool {
+	i := slices.IndexFunc(disks, t.isOwnDisk)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
@@ -333,7 +333,7 @@ func (t *target) lookFor(disks []disk.Disk) bool {
 	if t.here {
 		t.disk = disks[i]
 		t.connected = true
-		t.refused = false
+		t.mountFailed = false
 	}
 
 	if t.here == before {
@@ -341,7 +341,7 @@ func (t *target) lookFor(disks []disk.Disk) bool {
 	}
 
 	// The disk has come or gone, so the messages about plugging and unplugging begin again.
-	t.told = false
+	t.toldToKeep = false
 	t.flushed = true
 	t.pluggedInAt = time.Time{}
 	if t.here {
@@ -359,7 +359,7 @@ func (t *target) appeared() bool {
 	fresh := connected && !t.connected
 	t.connected = connected
 	if !connected {
-		t.refused = false
+		t.mountFailed = false
 	}
 	return fresh
 }
@@ -375,29 +375,29 @@ func (t *target) mount() {
 		t.daemon.log.Warn("the disk is plugged in, but the service cannot mount it",
 			zap.String("target", t.config.Name), zap.Error(err))
 		t.mu.Lock()
-		t.refused = t.connected
+		t.mountFailed = t.connected
 		t.mu.Unlock()
 	}
 }
 
-// on reports whether d is the target's disk.
-func (t *target) on(d disk.Disk) bool { return strings.EqualFold(d.UUID, t.config.Disk) }
+// isOwnDisk reports whether d is the target's disk.
+func (t *target) isOwnDisk(d disk.Disk) bool { return strings.EqualFold(d.UUID, t.config.Disk) }
 
-// work is [target.use] for a backup or a task. It asks the user to keep a new disk plugged in.
-func (t *target) work() (done func()) {
-	done = t.use()
+// beginWork is [target.beginUse] for a backup or a task. It asks the user to keep a new disk plugged in.
+func (t *target) beginWork() (done func()) {
+	done = t.beginUse()
 	t.mu.Lock()
-	tell := !t.pluggedInAt.IsZero() && !t.told
-	t.told = t.told || tell
+	tell := !t.pluggedInAt.IsZero() && !t.toldToKeep
+	t.toldToKeep = t.toldToKeep || tell
 	t.mu.Unlock()
 	if tell {
-		t.daemon.news(fmt.Sprintf("Backing up to %q. Keep it plugged in.", t.config.Name))
+		t.daemon.tellNews(fmt.Sprintf("Backing up to %q. Keep it plugged in.", t.config.Name))
 	}
 	return done
 }
 
-// use counts a user of the target. The caller calls done at the end. The last done flushes the disk.
-func (t *target) use() (done func()) {
+// beginUse counts a user of the target. The caller calls done at the end. The last done flushes the disk.
+func (t *target) beginUse() (done func()) {
 	t.mu.Lock()
 	t.working++
 	t.flushed = false
@@ -440,7 +440,7 @@ func (t *target) endUse() {
 	t.mu.Unlock()
 
 	if tell {
-		t.daemon.news(fmt.Sprintf("Done. You can unplug %q.", t.config.Name))
+		t.daemon.tellNews(fmt.Sprintf("Done. You can unplug %q.", t.config.Name))
 	}
 }
 
@@ -455,7 +455,7 @@ func (t *target) usedByOthers() bool {
 	ended := !held && !last.Equal(t.released)
 	t.mu.Unlock()
 	if ended {
-		done := t.use()
+		done := t.beginUse()
 		flushed := make(chan struct{})
 		t.mu.Lock()
 		t.released = last // only now, or a concurrent call would find the disk safe to remove
@@ -543,7 +543,7 @@ func (t *target) makeRoom(forLong bool) {
 		}
 	}
 	if longest != nil {
-		longest.stop(errRoom)
+		longest.stop(errMakeRoom)
 	}
 }
 

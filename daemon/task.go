@@ -46,16 +46,16 @@ func (r *taskRecord) next() upkeep.Part {
 	return upkeep.Part{From: r.From}
 }
 
-// reached records that a run has examined a part. well means that it found no damage there. After a new part, the next
-// new part begins at its end. The result replaces the earlier findings within the part.
-func (r *taskRecord) reached(part upkeep.Part, well bool) {
+// recordPart records that a run has examined a part. sound means that it found no damage there. After a new part, the
+// next new part begins at its end. The result replaces the earlier findings within the part.
+func (r *taskRecord) recordPart(part upkeep.Part, sound bool) {
 	r.Again = r.repeats()
 	if !r.Again {
 		r.From = part.End()
 	}
 
 	r.Bad = slices.DeleteFunc(slices.Clone(r.Bad), part.Covers)
-	if !well {
+	if !sound {
 		r.Bad = append(r.Bad, part)
 	}
 }
@@ -127,7 +127,7 @@ func (t *target) tasksWait() bool {
 func (t *target) dueTask(within time.Duration) (next upkeep.Task, due bool) {
 	for _, task := range t.tasks() {
 		if t.record(task).Due <= t.daemon.clock()+within {
-			return task, t.isHere() && t.daemon.pauseLeft() == 0 && t.hold() == ""
+			return task, t.isHere() && t.daemon.pauseLeft() == 0 && t.holdReason() == ""
 		}
 	}
 	return next, false
@@ -142,7 +142,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	}
 	defer release()
 
-	done := t.work()
+	done := t.beginWork()
 	defer done()
 
 	r := t.record(task)
@@ -165,7 +165,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	wait := jitter(task.Every, 10)
 	switch {
 	case err == nil:
-		r.reached(result.Part, true)
+		r.recordPart(result.Part, true)
 		r.LastRun = now
 		r.LastOK = now
 		r.Result = result.Text
@@ -185,7 +185,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 		e.Hint = r.Hint
 		if r.Found {
 			// The task has worked and found damage, so it keeps its regular interval.
-			r.reached(result.Part, false)
+			r.recordPart(result.Part, false)
 		} else {
 			// Try again early, but not before the budget has paid for the downloads of this run.
 			wait = max(retryDelay, result.Rest)
@@ -233,7 +233,7 @@ func (t *target) takeTurn(task upkeep.Task) (release func(), ok bool) {
 		t.daemon.log.Info("task waits for its turn", zap.String("task", task.Name), zap.String("target", t.config.Name))
 
 		// The end of a use tells the user that she can unplug the disk.
-		done := t.use()
+		done := t.beginUse()
 		done()
 	}
 	return func() {}, mayRun
@@ -263,7 +263,7 @@ type TaskStatus struct {
 	Error   string    `json:"error,omitempty"`  // of the last run, if it failed
 	Hint    string    `json:"hint,omitempty"`
 
-	found bool
+	foundDamage bool
 }
 
 func (t *target) taskStatus() []TaskStatus {
@@ -275,14 +275,14 @@ func (t *target) taskStatus() []TaskStatus {
 	for _, task := range t.tasks() {
 		r := t.record(task)
 		s := TaskStatus{
-			Name:    task.Name,
-			Running: running == task.Name,
-			LastRun: r.LastRun,
-			LastOK:  r.LastOK,
-			Result:  r.Result,
-			Error:   r.Error,
-			Hint:    r.Hint,
-			found:   r.Found,
+			Name:        task.Name,
+			Running:     running == task.Name,
+			LastRun:     r.LastRun,
+			LastOK:      r.LastOK,
+			Result:      r.Result,
+			Error:       r.Error,
+			Hint:        r.Hint,
+			foundDamage: r.Found,
 		}
 		if !s.Running {
 			s.Next = time.Now().Round(0).Add(max(max(r.Due, settled)-t.daemon.clock(), 0))

@@ -251,14 +251,15 @@ func TestTaskFailures(t *testing.T) {
 		if c.runs() != n {
 			t.Error("damage was looked for again at once")
 		}
-		if st := b.Status().Targets[0].Tasks[0]; st.Hint != "coffer check --repair" || !st.found || st.Error != "2 objects are damaged" {
+		if st := b.Status().Targets[0].Tasks[0]; st.Hint != "coffer check --repair" || !st.foundDamage ||
+			st.Error != "2 objects are damaged" {
 			t.Errorf("got %+v", st)
 		}
 		c.mu.Lock()
 		c.fault = errors.New("no route to host")
 		c.mu.Unlock()
 		time.Sleep(4 * 24 * time.Hour)
-		if st := b.Status().Targets[0].Tasks[0]; c.runs() == n || !st.found {
+		if st := b.Status().Targets[0].Tasks[0]; c.runs() == n || !st.foundDamage {
 			t.Errorf("a check that failed has hidden the damage: %+v", st)
 		}
 		c.mu.Lock()
@@ -291,7 +292,8 @@ func TestTaskParts(t *testing.T) {
 		})
 		for c.runs() < 8 {
 			time.Sleep(time.Hour)
-			if st := b.Status().Targets[0].Tasks[0]; c.runs() >= 2 && (!st.found || st.Error != "damage in part 1") {
+			if st := b.Status().Targets[0].Tasks[0]; c.runs() >= 2 &&
+				(!st.foundDamage || st.Error != "damage in part 1") {
 				t.Fatalf("run %d: solved: %+v", c.runs(), st)
 			}
 		}

@@ -79,8 +79,8 @@ func Verdict(st *Status) Headline {
 	return restingHeadline(st, st.now)
 }
 
-// only returns the status without the backups and problems of other folders.
-func (st Status) only(f FolderStatus) *Status {
+// forFolder returns the status without the backups and problems of other folders.
+func (st Status) forFolder(f FolderStatus) *Status {
 	st.Folders = []FolderStatus{f}
 	st.Problems = slices.DeleteFunc(slices.Clone(st.Problems), func(p Problem) bool {
 		return p.Folder != "" && p.Folder != f.Name

@@ -29,9 +29,9 @@ const eventBuffer = 4096
 
 // watcher has an inotify watch on each directory of a folder, except on excluded ones.
 type watcher struct {
-	folder *folder
-	root   string // path of the folder, or of its parent if it is a file
-	only   string // name of that file
+	folder   *folder
+	root     string // path of the folder, or of its parent if it is a file
+	onlyFile string // name of that file
 
 	trouble signal                 // sent when events were lost, or the inotify instance was replaced
 	lost    atomic.Bool            // some watches may be missing; the next full scan adds them
@@ -188,14 +188,14 @@ func (w *watcher) open() error {
 		return err
 	}
 
-	w.root, w.only = w.folder.config.Path, ""
+	w.root, w.onlyFile = w.folder.config.Path, ""
 	if !info.IsDir() {
 		// A backup follows a link to a file.
 		w.root, err = filepath.EvalSymlinks(w.root)
 		if err != nil {
 			return err
 		}
-		w.root, w.only = filepath.Dir(w.root), filepath.Base(w.root)
+		w.root, w.onlyFile = filepath.Dir(w.root), filepath.Base(w.root)
 	}
 
 	w.device = device(info)
@@ -312,7 +312,7 @@ func (w *watcher) handle(e fsnotify.Event) {
 
 	path := filepath.Clean(e.Name)
 	w.mu.Lock()
-	root, only := w.root, w.only
+	root, only := w.root, w.onlyFile
 	_, watched := w.dirs[path]
 	w.mu.Unlock()
 
@@ -326,16 +326,16 @@ func (w *watcher) handle(e fsnotify.Event) {
 	}
 
 	// Find out whether the path is a directory. It may be new, or a new mode may have made it readable.
-	dir := watched
+	isDir := watched
 	if e.Has(fsnotify.Create) || (e.Has(fsnotify.Chmod) && !watched) {
 		info, err := os.Lstat(path)
-		dir = err == nil && info.IsDir()
+		isDir = err == nil && info.IsDir()
 	}
-	if rel, inside := below(root, path); inside && w.folder.ignore.Match(rel, dir) {
+	if rel, inside := below(root, path); inside && w.folder.ignore.Match(rel, isDir) {
 		return
 	}
 	w.folder.daemon.metrics.events.Inc()
-	if !dir && !watched {
+	if !isDir && !watched {
 		w.folder.changed(path, changeOf(e))
 		return
 	}
@@ -366,9 +366,9 @@ func (w *watcher) rewatch(path string, empty bool) {
 	}
 
 	if empty {
-		w.drop(path)
+		w.unwatchOne(path)
 	} else {
-		w.forget(path)
+		w.unwatchTree(path)
 	}
 	w.add(path)
 	w.report(nil)
@@ -390,20 +390,20 @@ func changeOf(e fsnotify.Event) change {
 	return written
 }
 
-// forget removes the watches on the directory top and on those below it. The caller holds mu.
-func (w *watcher) forget(top string) {
+// unwatchTree removes the watches on the directory top and on those below it. The caller holds mu.
+func (w *watcher) unwatchTree(top string) {
 	if _, watched := w.dirs[top]; !watched {
 		return
 	}
 	for dir := range w.dirs {
 		if rest, ok := strings.CutPrefix(dir, top); ok && (rest == "" || rest[0] == '/') {
-			w.drop(dir)
+			w.unwatchOne(dir)
 		}
 	}
 }
 
-// drop removes the watch on one directory. The caller holds mu.
-func (w *watcher) drop(dir string) {
+// unwatchOne removes the watch on one directory. The caller holds mu.
+func (w *watcher) unwatchOne(dir string) {
 	_ = w.fs.Remove(dir) // fsnotify may have removed it
 	if id := w.dirs[dir]; w.paths[id] == dir {
 		delete(w.paths, id)
@@ -436,8 +436,8 @@ func (w *watcher) add(top string) {
 			}
 			continue
 		}
-		if w.only == "" {
-			queue = w.list(dir, queue)
+		if w.onlyFile == "" {
+			queue = w.appendSubdirs(dir, queue)
 		}
 	}
 }
@@ -457,12 +457,12 @@ func (w *watcher) watchOne(dir string) error {
 		if there, err := w.identify(old); err == nil && there == id {
 			return errSecondPath
 		}
-		w.forget(old)
+		w.unwatchTree(old)
 	}
 
 	// Another directory had this path before.
 	if old, watched := w.dirs[dir]; watched && old != id {
-		w.forget(dir)
+		w.unwatchTree(dir)
 	}
 
 	add := w.fs.Add
@@ -508,9 +508,9 @@ func isZFSControl(dir string) bool {
 	return err == nil && osfs.IsZFSControl(osfs.ZFSControl, names)
 }
 
-// list appends to queue the directories in dir that need a watch. It leaves out network disks, excluded directories,
-// snapshots of file systems, and other file systems if the backup skips them.
-func (w *watcher) list(dir string, queue []string) []string {
+// appendSubdirs appends to queue the directories in dir that need a watch. It leaves out network disks, excluded
+// directories, snapshots of file systems, and other file systems if the backup skips them.
+func (w *watcher) appendSubdirs(dir string, queue []string) []string {
 	f, err := os.Open(dir)
 	if err != nil {
 		return queue

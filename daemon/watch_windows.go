@@ -109,8 +109,8 @@ var shortName = regexp.MustCompile(`(^|\\)[^a-z\\~]{1,6}~\d+(\.[^a-z\\.]{1,3})?(
 
 // handle tells the jobs about a change. name is relative to the root of t.
 func (w *watcher) handle(t *treeWatch, name string, action uint32) {
-	if t.only != "" {
-		if strings.EqualFold(name, t.only) {
+	if t.onlyFile != "" {
+		if strings.EqualFold(name, t.onlyFile) {
 			w.folder.changed(w.folder.config.Path, written)
 		}
 		return
@@ -141,11 +141,11 @@ func (w *watcher) handle(t *treeWatch, name string, action uint32) {
 
 // treeWatch is a request for the changes below a directory. Windows writes to request and buffer until it is complete.
 type treeWatch struct {
-	root    string // path of the folder, or of its parent if it is a file
-	only    string // name of that file
-	dir     windows.Handle
-	request windows.Overlapped
-	buffer  [16 << 10]uint32 // aligned; network disks accept at most 64 KiB
+	root     string // path of the folder, or of its parent if it is a file
+	onlyFile string // name of that file
+	dir      windows.Handle
+	request  windows.Overlapped
+	buffer   [16 << 10]uint32 // aligned; network disks accept at most 64 KiB
 
 	mu        sync.Mutex
 	cancelled bool
@@ -160,7 +160,7 @@ func watchTree(path string) (*treeWatch, error) {
 
 	t := &treeWatch{root: path}
 	if !info.IsDir() {
-		t.root, t.only = filepath.Split(path)
+		t.root, t.onlyFile = filepath.Split(path)
 	}
 	name, err := windows.UTF16PtrFromString(t.root)
 	if err != nil {
@@ -196,7 +196,7 @@ func (t *treeWatch) ask() error {
 	const what = windows.FILE_NOTIFY_CHANGE_FILE_NAME | windows.FILE_NOTIFY_CHANGE_DIR_NAME |
 		windows.FILE_NOTIFY_CHANGE_SIZE | windows.FILE_NOTIFY_CHANGE_LAST_WRITE
 	buffer := (*byte)(unsafe.Pointer(&t.buffer))
-	recursive := t.only == ""
+	recursive := t.onlyFile == ""
 	return windows.ReadDirectoryChanges(t.dir, buffer, uint32(unsafe.Sizeof(t.buffer)), recursive, what, nil,
 		&t.request, 0)
 }

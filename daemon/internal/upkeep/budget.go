@@ -75,7 +75,7 @@ func (k keeper) checkPart(
 		text := fmt.Sprintf("%s checked, %s read back", human.Count(r.Snapshots, "backup"), human.Size(r.Bytes))
 		return text, k.reportDamage(r)
 	}
-	text, err := visit(ctx, repos, check, check)
+	text, err := forEachRepo(ctx, repos, check, check)
 
 	// Read the same part of the S3 objects, if there are any.
 	if objectsSize > 0 {

@@ -33,9 +33,9 @@ const (
 	maxBytes = 32 << 20 // for each folder; larger files are skipped
 )
 
-// rehearsal returns the private folder for the files that are restored from repo. Each target has its own, because
+// rehearsalDir returns the private folder for the files that are restored from repo. Each target has its own, because
 // targets rehearse at the same time.
-func (k keeper) rehearsal(repo *backup.Repo) string {
+func (k keeper) rehearsalDir(repo *backup.Repo) string {
 	return filepath.Join(k.CacheDir, "rehearsal", repo.Store.Target())
 }
 
@@ -58,10 +58,10 @@ func (k keeper) rehearse(ctx context.Context, repo *backup.Repo) (string, error)
 	newest := presentBackups(repo, all, k.Host)
 
 	// A rehearsal that was killed may have left files.
-	if err := os.RemoveAll(k.rehearsal(repo)); err != nil {
+	if err := os.RemoveAll(k.rehearsalDir(repo)); err != nil {
 		return "", fmt.Errorf("deleting the last rehearsal: %w", err)
 	}
-	defer os.RemoveAll(k.rehearsal(repo))
+	defer os.RemoveAll(k.rehearsalDir(repo))
 
 	files := 0
 	bad := 0
@@ -155,7 +155,7 @@ func (k keeper) rehearseFolder(
 		return 0, 0, err
 	}
 
-	o := restore.Options{To: filepath.Join(k.rehearsal(repo), s.ID), Verify: true}
+	o := restore.Options{To: filepath.Join(k.rehearsalDir(repo), s.ID), Verify: true}
 	for _, x := range samples {
 		o.Paths = append(o.Paths, x.name)
 	}
@@ -185,7 +185,7 @@ func pick(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) ([]sampl
 	var all []sample
 	total := int64(0)
 	for tries := 0; tries < maxTries && len(all) < maxFiles; tries++ {
-		x, ok, err := descend(ctx, repo, s)
+		x, ok, err := randomFile(ctx, repo, s)
 		if err != nil {
 			return nil, err
 		}
@@ -198,9 +198,9 @@ func pick(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) ([]sampl
 	return all, nil
 }
 
-// descend starts at the top of s, and enters random folders until it reaches a file. It reports false if it ends in a
-// folder without usable entries, or at a file that cannot be compared.
-func descend(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (sample, bool, error) {
+// randomFile starts at the top of s, and enters random folders until it reaches a file. It reports false if it ends in
+// a folder without usable entries, or at a file that cannot be compared.
+func randomFile(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (sample, bool, error) {
 	name := ""
 	for {
 		all, err := repo.List(ctx, s, name)

@@ -92,26 +92,26 @@ func Tasks(m *machine.Machine) (all []Task) {
 	}
 
 	k := keeper{m.Settings, m.Log.Named("upkeep"), m.Pins, m.Objects}
-	add(Task{Name: "clean", TakeTurn: m.TakeTurn}, k.Maintenance.Prune, whole(k.clean, k.clean))
+	add(Task{Name: "clean", TakeTurn: m.TakeTurn}, k.Maintenance.Prune, withoutParts(k.clean, k.clean))
 	add(Task{Name: "check", TakeTurn: m.TakeTurn}, k.Maintenance.Check, k.checkPart)
-	add(Task{Name: "rehearse"}, k.Maintenance.Rehearse, whole(k.rehearse, nil))
+	add(Task{Name: "rehearse"}, k.Maintenance.Rehearse, withoutParts(k.rehearse, nil))
 	return all
 }
 
-// whole returns the work of a task that has no parts. [visit] explains the steps.
-func whole(inUse, others step) work {
+// withoutParts returns the work of a task that has no parts. [forEachRepo] explains the steps.
+func withoutParts(inUse, others step) work {
 	return func(ctx context.Context, _ *machine.Target, repos []*machine.Repository, _ Part) (Result, error) {
-		text, err := visit(ctx, repos, inUse, others)
+		text, err := forEachRepo(ctx, repos, inUse, others)
 		return Result{Text: text}, err
 	}
 }
 
-// visit runs a step in each repository of a target, which has one for each key. It runs inUse in the repository that
-// new backups go to, and returns this result. It runs others in the rest, unless others is nil, because backups with
-// other keys need their checks and object locks, too.
+// forEachRepo runs a step in each repository of a target, which has one for each key. It runs inUse in the repository
+// that new backups go to, and returns this result. It runs others in the rest, unless others is nil, because backups
+// with other keys need their checks and object locks, too.
 //
-// A failure does not stop the visit. The error is the last [Damage], or otherwise the first failure.
-func visit(ctx context.Context, repos []*machine.Repository, inUse, others step) (result string, err error) {
+// A failure does not stop the loop. The error is the last [Damage], or otherwise the first failure.
+func forEachRepo(ctx context.Context, repos []*machine.Repository, inUse, others step) (result string, err error) {
 	for _, r := range repos {
 		var stepErr error
 		if r.InUse {

@@ -112,7 +112,7 @@ func TestClean(t *testing.T) {
 	}
 	h.c.Keep = config.Keep{Daily: 3}
 	repos := []*machine.Repository{{Repo: newHome(t).repo, InUse: true}, {Repo: h.repo}}
-	_, oldKey := visit(t.Context(), repos, h.c.clean, h.c.clean) // also visits the repository of an old key
+	_, oldKey := forEachRepo(t.Context(), repos, h.c.clean, h.c.clean) // also visits the repository of an old key
 	h.c.Keep = config.Keep{Daily: 2}
 	if got, err := h.run("clean"); err != nil || oldKey != nil || !strings.HasPrefix(got, "1 old backup forgotten") {
 		t.Errorf("%q, %v, %v", got, err, oldKey)
@@ -273,14 +273,14 @@ func TestRehearse(t *testing.T) {
 		h.write(fmt.Sprintf("dir%d/sub/file%d", i%5, i), noise(5000+i))
 	}
 	h.backup("laptop", time.Now())
-	if err := os.MkdirAll(filepath.Join(h.c.rehearsal(h.repo), "left by one that was killed"), 0o700); err != nil {
+	if err := os.MkdirAll(filepath.Join(h.c.rehearsalDir(h.repo), "left by one that was killed"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	got, err := h.run("rehearse")
 	if err != nil || got != "Restore rehearsed: 20 of 20 files were right" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if _, err := os.Stat(h.c.rehearsal(h.repo)); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := os.Stat(h.c.rehearsalDir(h.repo)); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the sample stays: %v", err)
 	}
 	for pack := range h.packs() {
@@ -296,7 +296,7 @@ func TestRehearseTwoTargets(t *testing.T) {
 	h, second := newHome(t), newHome(t)
 	h.write("file", "text")
 	h.backup("laptop", time.Now())
-	inUse := filepath.Join(h.c.rehearsal(second.repo), "restored")
+	inUse := filepath.Join(h.c.rehearsalDir(second.repo), "restored")
 	if err := os.MkdirAll(inUse, 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -345,7 +345,7 @@ func TestFailureHidesNoDamage(t *testing.T) {
 	fail := func(err error) step {
 		return func(context.Context, *backup.Repo) (string, error) { return "", err }
 	}
-	_, err := visit(t.Context(), []*machine.Repository{{InUse: true}, {}}, fail(io.EOF), fail(Damage{io.EOF}))
+	_, err := forEachRepo(t.Context(), []*machine.Repository{{InUse: true}, {}}, fail(io.EOF), fail(Damage{io.EOF}))
 	if !errors.As(err, new(Damage)) {
 		t.Errorf("got %v, want damage", err)
 	}
