@@ -74,7 +74,7 @@ func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err 
 		}
 	}
 
-	t.explain(ctx)
+	t.writeFolderNote(ctx)
 	return id, t.Remember(id)
 }
 
@@ -92,7 +92,7 @@ func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
 		return err
 	}
 
-	if err := m.apart(&t.Target); err != nil {
+	if err := m.checkNoOverlap(&t.Target); err != nil {
 		return err
 	}
 	if _, err := t.Create(ctx, m.Ring.State().All()...); err != nil {
@@ -104,8 +104,8 @@ func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
 	return config.Add(m.File, &config.User{Targets: []config.Target{c}})
 }
 
-// apart returns an error if c is inside an existing target, or contains one.
-func (m *Machine) apart(c *config.Target) error {
+// checkNoOverlap returns an error if c is inside an existing target, or contains one.
+func (m *Machine) checkNoOverlap(c *config.Target) error {
 	dir := c.Dir()
 	for _, t := range m.targets {
 		other := t.Dir()

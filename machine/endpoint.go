@@ -30,8 +30,8 @@ var ErrOtherEndpoint = errors.New("another machine's S3 endpoint uses this targe
 // Meanwhile, that process notices this, and its last writes end.
 const endpointPause = 20 * time.Second
 
-// endpoints is the folder of the claims at a target. A claim is named after the repository whose key seals it.
-const endpoints = "endpoint/"
+// claimsFolder is the folder of the claims at a target. A claim is named after the repository whose key seals it.
+const claimsFolder = "endpoint/"
 
 // claimFormat is the version of proxy/FORMAT.md.
 const claimFormat = 1
@@ -124,17 +124,17 @@ func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) 
 			return 0, 0, err
 		}
 
-		switch k := &c.known; {
-		case k.moved() && (k.foreign() || c.stored == k.claim):
+		switch known := &c.known; {
+		case known.moved() && (known.foreign() || c.stored == known.claim):
 			// If this machine has made the claim of the move, a later case first stores it at the target.
 			return 0, 0, fmt.Errorf("%s: %w", e.target.Name, ErrMoved)
-		case k.foreign() && (e.file != "" || k.Machine != k.Self):
+		case known.foreign() && (e.file != "" || known.Machine != known.Self):
 			// The claim is from another machine, or from a clone that has taken over after this process.
-			return 0, 0, c.other()
-		case c.stored != k.claim && k.Number > 0:
+			return 0, 0, c.otherEndpointError()
+		case c.stored != known.claim && known.Number > 0:
 			// The target lacks the newest claim.
 			err = c.put(ctx)
-		case k.ID != e.id:
+		case known.ID != e.id:
 			// This process has no claim yet, so it takes over. Only the destination of a move accepts copies.
 			if e.from == none {
 				if err := c.refuseCopy(ctx); err != nil {
@@ -143,22 +143,22 @@ func (e *Endpoint) Epoch(ctx context.Context) (first, number uint64, err error) 
 			}
 
 			// If there was no earlier process, or if it has stopped, there is no need for the pause below.
-			if k.Number == 0 || k.Ended {
-				k.LockScope = e.lockScope
+			if known.Number == 0 || known.Ended {
+				known.LockScope = e.lockScope
 			}
 			e.file = c.file
 			err = c.take(ctx, claim{ID: e.id, From: e.from})
-		case k.LockScope != e.lockScope:
+		case known.LockScope != e.lockScope:
 			// The claim is stored, but the process before may still write.
 			select {
 			case <-time.After(endpointPause):
 			case <-ctx.Done():
 				return 0, 0, fmt.Errorf("%s: %w until it has noticed this one", e.target.Name, ErrOtherEndpoint)
 			}
-			k.LockScope = e.lockScope
-			err = c.keep()
+			known.LockScope = e.lockScope
+			err = c.saveKnown()
 		default:
-			return k.First, k.Number, nil
+			return known.First, known.Number, nil
 		}
 
 		if err != nil && !errors.Is(err, upstream.ErrExists) { // ErrExists: another process was faster
@@ -181,13 +181,13 @@ func (e *Endpoint) End() error {
 		return nil // this process has not had the target
 	}
 	c.known.Ended = true
-	return c.keep()
+	return c.saveKnown()
 }
 
 // UseEndpoint returns [ErrOtherEndpoint] if another machine or a clone has claimed the S3 objects at the target. With
-// move, it stops that endpoint instead, and the endpoint of this machine continues with its objects. The error is
+// takeOver, it stops that endpoint instead, and the endpoint of this machine continues with its objects. The error is
 // [ErrMoved] if the objects are at another location, and [ErrUnfinishedCopy] if a move here is unfinished.
-func (t *Target) UseEndpoint(ctx context.Context, move bool) error {
+func (t *Target) UseEndpoint(ctx context.Context, takeOver bool) error {
 	c, err := t.readClaims(ctx)
 	if err != nil {
 		return err
@@ -201,10 +201,10 @@ func (t *Target) UseEndpoint(ctx context.Context, move bool) error {
 		return fmt.Errorf("%s: %w", t.Name, ErrMoved)
 	case !c.known.foreign():
 		return nil
-	case move:
+	case takeOver:
 		return c.take(ctx, claim{ID: rand.Text()})
 	}
-	return c.other()
+	return c.otherEndpointError()
 }
 
 // foreign reports whether the newest claim was made elsewhere: by another machine, or by a clone of this one.
@@ -215,12 +215,12 @@ func (c claim) moved() bool { return c.Moved != ObjectLocation{} }
 
 // claims are the claim at a target and the claim that this machine knows.
 type claims struct {
-	target     *Target
-	keys       *seal.Keys
-	name, file string
-	stored     claim               // zero if the key does not prove it
-	unchanged  upstream.PutOptions // the condition that the stored object is still the same
-	known      knownClaim
+	target      *Target
+	keys        *seal.Keys
+	name, file  string
+	stored      claim               // zero if the key does not prove it
+	ifUnchanged upstream.PutOptions // the condition that the stored object is still the same
+	known       knownClaim
 }
 
 // readClaims reads the claims to the objects that the endpoint uses at the target.
@@ -235,7 +235,7 @@ func (t *Target) readClaims(ctx context.Context) (*claims, error) {
 // claimsOf returns the claims to the objects with these keys, without reading them.
 func (t *Target) claimsOf(keys *seal.Keys) *claims {
 	id := keys.RepositoryID()
-	return &claims{target: t, keys: keys, name: endpoints + id.String(), file: t.Machine.claimFile(id)}
+	return &claims{target: t, keys: keys, name: claimsFolder + id.String(), file: t.Machine.claimFile(id)}
 }
 
 // claimFile returns the file with the known claim to the objects of a repository.
@@ -263,15 +263,15 @@ func (t *Target) readClaimsOf(ctx context.Context, keys *seal.Keys) (*claims, er
 		return c, nil
 	}
 	c.known = knownClaim{claim: c.stored, Self: c.known.Self}
-	return c, c.keep()
+	return c, c.saveKnown()
 }
 
 // get reads the claim at the target into c.stored, and sets c.unchanged. A claim that is missing, damaged or forged is
 // no error, and leaves c.stored zero.
 func (c *claims) get(ctx context.Context) error {
 	body, info, err := c.target.backend.Get(ctx, c.name, 0, 4096)
-	c.unchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist)
-	if c.unchanged.IfAbsent || errors.Is(err, upstream.ErrDamaged) {
+	c.ifUnchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist)
+	if c.ifUnchanged.IfAbsent || errors.Is(err, upstream.ErrDamaged) {
 		return nil
 	}
 	if err != nil {
@@ -279,11 +279,11 @@ func (c *claims) get(ctx context.Context) error {
 	}
 	defer body.Close()
 
-	c.unchanged.IfMatch = info.ETag
+	c.ifUnchanged.IfMatch = info.ETag
 	sealed, err := io.ReadAll(body)
-	plain, forged := c.keys.Open(c.name, sealed)
+	plain, openErr := c.keys.Open(c.name, sealed)
 	// If the read has failed, its error counts. Otherwise, err is nil, and the claim is ignored.
-	if forged != nil {
+	if openErr != nil {
 		return err
 	}
 
@@ -306,7 +306,7 @@ func (c *claims) take(ctx context.Context, next claim) error {
 	k.claim = next
 	k.First = cmp.Or(k.First, k.Number)
 	k.Ended = false
-	if err := c.keep(); err != nil {
+	if err := c.saveKnown(); err != nil {
 		return err
 	}
 	return c.put(ctx)
@@ -316,19 +316,19 @@ func (c *claims) take(ctx context.Context, next claim) error {
 func (c *claims) put(ctx context.Context) error {
 	plain, _ := json.Marshal(c.known.claim) // never fails for this type
 	sealed := c.keys.Seal(c.name, plain)
-	o := c.unchanged
+	o := c.ifUnchanged
 	o.Reserve = true
 	_, err := c.target.backend.Put(ctx, c.name, bytes.NewReader(sealed), int64(len(sealed)), o)
 	return err
 }
 
-// keep writes the known claim to the state folder.
-func (c *claims) keep() error {
+// saveKnown writes the known claim to the state folder.
+func (c *claims) saveKnown() error {
 	raw, _ := json.Marshal(c.known) // never fails for this type
 	return durable.WriteFile(c.file, raw, 0o600)
 }
 
-// other returns [ErrOtherEndpoint], with the host that has the claim.
-func (c *claims) other() error {
+// otherEndpointError returns [ErrOtherEndpoint], with the host that has the claim.
+func (c *claims) otherEndpointError() error {
 	return fmt.Errorf("%s: %w: %q", c.target.Name, ErrOtherEndpoint, c.known.Host)
 }

@@ -71,7 +71,7 @@ func testEndpointEpoch(t *testing.T) {
 	must(errors.Join(err, os.WriteFile(filepath.Join(clone.Machine.Settings.StateDir, filepath.Base(old.file)), raw, 0o600)))
 	a := anna.Endpoint("here")
 	expect("restart", a, "1 2 0s")
-	old.unchanged = upstream.PutOptions{}
+	old.ifUnchanged = upstream.PutOptions{}
 	forged := *old
 	forged.keys, forged.known.Number = seal.NewKey().Keys(old.keys.RepositoryID()), 100
 	lose := func(ctx context.Context) error { return backend.Delete(ctx, old.name) }
@@ -120,7 +120,7 @@ func newTestTarget(t *testing.T) *Target {
 // A program leaves the objects of a newer format alone.
 func TestNewerClaim(t *testing.T) {
 	target := newTestTarget(t)
-	c := target.claimsOf(target.keysOf(target.newest()))
+	c := target.claimsOf(target.keysOf(target.newestRepository()))
 	sealed := c.keys.Seal(c.name, []byte(`{"number": "of another type", "format": 2}`))
 	_, err := target.backend.Put(t.Context(), c.name, bytes.NewReader(sealed), -1, upstream.PutOptions{})
 	testfiles.Must(t, err)

@@ -49,7 +49,7 @@ func (t *Target) SyncKey(ctx context.Context) error {
 	}
 
 	// Without a profile, the repository of the newest key is new at this target.
-	folder := keyring.Folder(t.newest())
+	folder := keyring.Folder(t.newestRepository())
 	if _, err := t.backend.Head(ctx, folder+keyring.ProfileName); errors.Is(err, upstream.ErrNotExist) {
 		if err := open.CreateFolders(ctx, t.backend, folder); err != nil {
 			return fmt.Errorf("%s: %w", t.Name, err)
@@ -66,8 +66,8 @@ func (t *Target) SyncKey(ctx context.Context) error {
 	return nil
 }
 
-// newest returns the ID of the repository of the newest key. The id of the target must be known.
-func (t *Target) newest() seal.ID {
+// newestRepository returns the ID of the repository of the newest key. The id of the target must be known.
+func (t *Target) newestRepository() seal.ID {
 	return t.Machine.Ring.Key().Repository(t.State().ID).RepositoryID()
 }
 
@@ -101,7 +101,7 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 
 	// Advance to each newer key that has all folders of the key in use.
 	for i := using - 1; i >= 0; i-- {
-		if _, complete := t.Machine.missing(own[using], own[i]); complete {
+		if _, complete := t.Machine.stillToBackUp(own[using], own[i]); complete {
 			using = i
 		}
 	}
@@ -109,7 +109,7 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 	// If the newest key still lacks folders, they must fit on the target.
 	room := true
 	if using > 0 {
-		size, _ := t.Machine.missing(own[using], own[0])
+		size, _ := t.Machine.stillToBackUp(own[using], own[0])
 		if room, err = t.HasRoom(ctx, size); err != nil {
 			return err
 		}
@@ -133,9 +133,9 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 	return err
 }
 
-// missing compares this machine's backups in two repositories. It looks only at the folders of the settings that old
-// has. complete means that next has them, too. size is about the number of bytes that next still needs.
-func (m *Machine) missing(old, next []*snapshot.Snapshot) (size int64, complete bool) {
+// stillToBackUp compares this machine's backups in two repositories. It looks only at the folders of the settings that
+// old has. complete means that next has them, too. size is about the number of bytes that next still needs.
+func (m *Machine) stillToBackUp(old, next []*snapshot.Snapshot) (size int64, complete bool) {
 	complete = true
 	for _, f := range m.Settings.Folders {
 		// The lists are sorted by time, so these become the sizes of the last backups. An incomplete backup in next
@@ -175,7 +175,7 @@ func (t *Target) HasRoom(ctx context.Context, size int64) (bool, error) {
 func (t *Target) HasNewestKey() bool {
 	using := t.State().Using
 	hasOnlyOneKey := using == none && len(t.Machine.Ring.State().Own) == 1
-	return using == t.newest() || hasOnlyOneKey
+	return using == t.newestRepository() || hasOnlyOneKey
 }
 
 // NeedsNewBackups reports whether the target also needs [Target.BackupWithNewKey].
@@ -199,7 +199,7 @@ func (t *Target) ResolveEndpointKeys(ctx context.Context) (*seal.Keys, error) {
 	if err != nil {
 		return nil, err
 	}
-	used := cmp.Or(claimed, t.newest())
+	used := cmp.Or(claimed, t.newestRepository())
 	if err := t.Update(func(s *State) { s.Endpoint = cmp.Or(s.Endpoint, used) }); err != nil {
 		return nil, err
 	}
@@ -226,10 +226,10 @@ func (t *Target) claimedRepository(ctx context.Context, id seal.ID) (seal.ID, er
 			return none, err
 		}
 		// get sets IfAbsent if the target has no claim for this key.
-		if !c.unchanged.IfAbsent && c.stored.From == none {
+		if !c.ifUnchanged.IfAbsent && c.stored.From == none {
 			return c.keys.RepositoryID(), nil
 		}
-		if c.unchanged.IfAbsent {
+		if c.ifUnchanged.IfAbsent {
 			unclaimed = append(unclaimed, c.keys.RepositoryID())
 		}
 	}
@@ -276,13 +276,13 @@ func (t *Target) keysOf(repository seal.ID) *seal.Keys {
 // EndpointHasOldKey reports whether the S3 endpoint is known to use another key than the newest.
 func (t *Target) EndpointHasOldKey() bool {
 	used := t.State().Endpoint
-	return used != none && used != t.newest()
+	return used != none && used != t.newestRepository()
 }
 
 // NewestFolder returns the folder of the target that belongs to the newest key.
 func (t *Target) NewestFolder(ctx context.Context) (upstream.Backend, error) {
 	_, err := t.identify(ctx, false)
-	return keyring.Repository(t.backend, t.newest()), err
+	return keyring.Repository(t.backend, t.newestRepository()), err
 }
 
 // AddMethod adds a method to open the backups, such as a password, to the public description of each connected target.

@@ -50,7 +50,7 @@ func (t *Target) NewestLocation(ctx context.Context) (ObjectLocation, error) {
 	if err := t.SyncKey(ctx); err != nil {
 		return ObjectLocation{}, t.Explain(err)
 	}
-	return ObjectLocation{Target: t.State().ID, Repository: t.newest()}, nil
+	return ObjectLocation{Target: t.State().ID, Repository: t.newestRepository()}, nil
 }
 
 // errNoNewTarget means that the target of an [ObjectLocation] was not found.
@@ -218,7 +218,7 @@ func (e *Endpoint) BeginMove(ctx context.Context, t *Target, keys *seal.Keys) (*
 	known := &c.known
 	// A claim from elsewhere is in the way, unless its objects have moved away or are copies of the same source.
 	if known.foreign() && !known.moved() && known.From != next.from {
-		return nil, c.other()
+		return nil, c.otherEndpointError()
 	}
 
 	// If no earlier process can still write there, the new endpoint need not wait. See [Endpoint.Epoch].
@@ -243,7 +243,7 @@ func (e *Endpoint) CommitMove(ctx context.Context, to ObjectLocation) error {
 		return err
 	}
 	if c.known.ID != e.id {
-		return c.other()
+		return c.otherEndpointError()
 	}
 	return c.take(ctx, claim{ID: e.id, Moved: to})
 }

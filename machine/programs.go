@@ -38,9 +38,9 @@ Have your recovery sheet ready, or the password if you use one.
 
 coffer is at ` + coffer.Address + "\n"
 
-// explain writes programsNote to the folder of the target, unless the file exists. It ignores errors, because the
-// backups do not need the file.
-func (t *Target) explain(ctx context.Context) {
+// writeFolderNote writes programsNote to the folder of the target, unless the file exists. It ignores errors, because
+// the backups do not need the file.
+func (t *Target) writeFolderNote(ctx context.Context) {
 	dir := t.Dir()
 	if dir == "" {
 		return
@@ -110,7 +110,7 @@ func (t *Target) CheckPrograms() string {
 // checkPrograms is [Target.CheckPrograms] for the programs in from, and the folder dir of the target.
 func (t *Target) checkPrograms(from, dir string) string {
 	hadPrograms := len(programsIn(dir)) > 0
-	ours := hasPrograms(dir)
+	ours := hasOurPrograms(dir)
 
 	// A disk without programs gets them only for heirs, and only if it has backups and other systems can read it.
 	if !hadPrograms && (t.Machine.Ring.Profile().Heirs().Kit == nil || !isPortable(dir) ||
@@ -161,8 +161,8 @@ func programsIn(dir string) (found []string) {
 	return found
 }
 
-// hasPrograms reports whether dir contains a program that only coffer would put there.
-func hasPrograms(dir string) bool {
+// hasOurPrograms reports whether dir contains a program that only coffer would put there.
+func hasOurPrograms(dir string) bool {
 	return slices.ContainsFunc(programsIn(dir), func(name string) bool { return path.Dir(name) == programsFolder })
 }
 
@@ -172,7 +172,7 @@ func hasPrograms(dir string) bool {
 // Two kinds of files are renamed and not deleted, because they may belong to the user. These are lookalikes, and files
 // such as restore.sh in a folder where coffer has not put programs before.
 func copyPrograms(from, to string) (changed bool, err error) {
-	ours := hasPrograms(to)
+	ours := hasOurPrograms(to)
 
 	// remove deletes or renames a file, and updates the results changed and err.
 	remove := func(name string) {

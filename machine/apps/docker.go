@@ -43,8 +43,8 @@ func (c *Container) Project() (name, dir string) {
 	return c.Config.Labels["com.docker.compose.project"], c.Config.Labels["com.docker.compose.project.working_dir"]
 }
 
-// system matches folders of the machine that containers mount, but that contain no data of apps.
-var system = regexp.MustCompile(`^/((dev|etc|proc|run|sys)(/|$)|$)`)
+// systemFolder matches folders of the machine that containers mount, but that contain no data of apps.
+var systemFolder = regexp.MustCompile(`^/((dev|etc|proc|run|sys)(/|$)|$)`)
 
 // Folders returns the folders of this machine in which the container can store files.
 func (c *Container) Folders() (all []string) {
@@ -52,7 +52,7 @@ func (c *Container) Folders() (all []string) {
 		dir, _ := filepath.EvalSymlinks(m.Source)
 		info, err := os.Stat(dir)
 		isFolder := err == nil && info.IsDir()
-		if m.RW && filepath.IsAbs(dir) && isFolder && !system.MatchString(dir) {
+		if m.RW && filepath.IsAbs(dir) && isFolder && !systemFolder.MatchString(dir) {
 			all = append(all, m.Source)
 		}
 	}

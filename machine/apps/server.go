@@ -101,14 +101,14 @@ func Of(f config.Folder) (s Server, ok bool) {
 
 // Exists reports whether Dir contains the files of the server.
 func (s Server) Exists() bool {
-	_, _, ok := s.look()
+	_, _, ok := s.inspectDir()
 	return ok
 }
 
-// look returns the owner of the server's folder, and the lines of PostgreSQL's postmaster.pid. ok says whether the
-// folder has the file that marks a server of this kind. That file must belong to the owner of the folder. Otherwise,
-// anybody could turn a shared folder into a server, and backups would leave it out.
-func (s Server) look() (owner uint32, pid []string, ok bool) {
+// inspectDir returns the owner of the server's folder, and the lines of PostgreSQL's postmaster.pid. ok says whether
+// the folder has the file that marks a server of this kind. That file must belong to the owner of the folder.
+// Otherwise, anybody could turn a shared folder into a server, and backups would leave it out.
+func (s Server) inspectDir() (owner uint32, pidLines []string, ok bool) {
 	d, err := osfs.Open(s.Dir)
 	if err != nil {
 		return 0, nil, false
@@ -192,17 +192,17 @@ func mountedAt(containers []Container, dir string) (all []Server) {
 func reach(ctx context.Context, process string, candidates []Server) (first Server) {
 	for _, s := range candidates {
 		for _, s.Kind = range kinds {
-			owner, pid, ok := s.look()
+			owner, pidLines, ok := s.inspectDir()
 			if !ok {
 				continue
 			}
 			if s.Container != "" {
 				s.variables = s.login
-			} else if len(pid) > 5 {
-				// PostgreSQL has written its port to pid[3], and the folder of its socket to pid[4]. With
+			} else if len(pidLines) > 5 {
+				// PostgreSQL has written its port to pidLines[3], and the folder of its socket to pidLines[4]. With
 				// PGREQUIREPEER, no other user can answer while the server is stopped.
 				s.runAs = cmp.Or(osfs.UserName(owner), "nobody")
-				s.variables = "PGHOST=" + human.ShellWord(pid[4]) + " PGPORT=" + human.ShellWord(pid[3]) +
+				s.variables = "PGHOST=" + human.ShellWord(pidLines[4]) + " PGPORT=" + human.ShellWord(pidLines[3]) +
 					" PGREQUIREPEER=" + human.ShellWord(s.runAs) + " "
 			}
 

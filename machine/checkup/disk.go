@@ -86,18 +86,18 @@ func realPath(path string) string {
 	return path
 }
 
-// memory warns if swap is not encrypted, because the kernel may write the key there.
-func (f *findings) memory() {
+// swap warns if swap is not encrypted, because the kernel may write the key there.
+func (f *findings) swap() {
 	if runtime.GOOS == "windows" { // BitLocker encrypts the swap file with the disk
 		return
 	}
-	var open []string
+	var unencrypted []string
 	if b, err := os.ReadFile("/proc/swaps"); err == nil {
-		open = unencryptedSwaps(b)
+		unencrypted = unencryptedSwaps(b)
 	}
-	if len(open) > 0 {
-		f.Warn("memory", "encrypt it, or use zram: sudo swapoff "+open[0], "swap that may not be encrypted: %s",
-			strings.Join(open, " "))
+	if len(unencrypted) > 0 {
+		f.Warn("memory", "encrypt it, or use zram: sudo swapoff "+unencrypted[0], "swap that may not be encrypted: %s",
+			strings.Join(unencrypted, " "))
 	} else {
 		f.OK("memory", "swap is encrypted, or there is none")
 	}
@@ -105,7 +105,7 @@ func (f *findings) memory() {
 
 // unencryptedSwaps lists the swap areas of /proc/swaps that are neither in memory nor on a mapped
 // device, which is usually encrypted.
-func unencryptedSwaps(b []byte) (open []string) {
+func unencryptedSwaps(b []byte) (names []string) {
 	s := bufio.NewScanner(bytes.NewReader(b))
 	s.Scan() // the heading
 	for s.Scan() {
@@ -113,8 +113,8 @@ func unencryptedSwaps(b []byte) (open []string) {
 		name, _, _ = strings.Cut(name, "\t")
 		if name != "" && !strings.HasPrefix(name, "/dev/dm-") && !strings.HasPrefix(name, "/dev/mapper/") &&
 			!strings.HasPrefix(name, "/dev/zram") {
-			open = append(open, name)
+			names = append(names, name)
 		}
 	}
-	return open
+	return names
 }

@@ -75,8 +75,8 @@ type vaultFindings struct {
 // SeeFriends ends the advice of a finding, for every place but "coffer friends" itself.
 const SeeFriends = "To see what is wrong: coffer friends"
 
-// numbers has the word for each number of servers.
-var numbers = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
+// numberWords has the word for each number of servers.
+var numberWords = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
 
 // Protection says who protects the password, and who could guess it. It says only what is also true for all past
 // records, because their servers may have kept their keys.
@@ -166,7 +166,7 @@ func (f *vaultFindings) passwordRenewal(r *client.Report) {
 	case errors.Is(p.Renewal, client.ErrFewer):
 		f.Warn("vault", "If you agree: coffer password --renew",
 			"there are fewer friends now. With your card, %s of them together could guess your password",
-			strings.ToLower(numbers[r.Threshold]))
+			strings.ToLower(numberWords[r.Threshold]))
 	case isBlocked:
 		f.blocked(r, blocked)
 	case p.Renewal != nil:
@@ -200,9 +200,9 @@ func (f *vaultFindings) passwordServers(r *client.Report, patience time.Duration
 	case len(r.Friends) == 1:
 		f.OK("vault", "%s", Protection(r))
 	case spare > 1:
-		f.OK("vault", "%s %s servers may fail.", Protection(r), numbers[spare])
+		f.OK("vault", "%s %s servers may fail.", Protection(r), numberWords[spare])
 	default:
-		f.OK("vault", "%s %s server may fail.", Protection(r), numbers[spare])
+		f.OK("vault", "%s %s server may fail.", Protection(r), numberWords[spare])
 	}
 }
 

@@ -93,23 +93,23 @@ func (h *History) now() time.Time {
 // statesSince returns the states that the folder of p had between a time and its backup, the fullest first. They
 // include the last backup before that time. An earlier backup that cannot be read is a gap.
 func (h *History) statesSince(ctx context.Context, p Part, since time.Time) (states []Version, gaps []report.Gap) {
-	// replaced is the time at which the next backup replaced the state in b.
-	replaced := p.Backup.Order()
+	// replacedAt is the time at which the next backup replaced the state in b.
+	replacedAt := p.Backup.Order()
 	for _, b := range slices.Backward(h.backups()) {
-		if replaced.Before(since) {
+		if replacedAt.Before(since) {
 			break
 		}
 		if b.Source != p.Backup.Source || b.Incomplete || !b.Order().Before(p.Backup.Order()) {
 			continue
 		}
-		replaced = b.Order()
+		replacedAt = b.Order()
 
 		v, err := h.versionIn(ctx, b.Snapshot, p.Path)
 		switch {
 		case err == nil && v.Entry.Dir():
 			states = append(states, v)
 		case err == nil, errors.Is(err, snapshot.ErrNoPath):
-		case h.holder(b.Snapshot).forgot(err): // the cache need not have old directories
+		case h.holder(b.Snapshot).isCacheMiss(err): // the cache need not have old directories
 		case len(gaps) == 0: // one damaged directory may be in many backups
 			gaps = append(gaps, h.withHint(choose.Unreadable(b, err), RestoreOptions{}))
 		}

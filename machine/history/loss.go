@@ -95,7 +95,7 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 		return found, nil, fmt.Errorf("listing the lost files of %s: %w", l.Source, err)
 	}
 
-	gaps := l.unreachable(found, now)
+	gaps := l.unreachableGaps(found, now)
 	if len(gaps) == 0 {
 		gaps = h.newerOffline(ctx, l, q, found)
 	}
@@ -108,7 +108,7 @@ func (h *History) newerOffline(ctx context.Context, l lossOf, q loss.Query, foun
 	offline := make(map[*snapshot.Snapshot]string)
 	var last string
 	for _, b := range l.backups {
-		if b.Offline != "" && !b.Order().Before(l.To) && !l.hasTwin(b) {
+		if b.Offline != "" && !b.Order().Before(l.To) && !l.hasReachableCopy(b) {
 			q.Backups = append(q.Backups, h.side(b.Snapshot))
 			offline[b.Snapshot] = b.Offline
 			last = b.Offline
@@ -157,12 +157,12 @@ func (h *History) hiddenByDamage(l lossOf, found loss.Found) []report.Gap {
 	return nil
 }
 
-// unreachable returns a gap if backups of the loss are not here, and may have files that found lacks.
-func (l lossOf) unreachable(found loss.Found, now loss.Side) []report.Gap {
+// unreachableGaps returns a gap if backups of the loss are not here, and may have files that found lacks.
+func (l lossOf) unreachableGaps(found loss.Found, now loss.Side) []report.Gap {
 	// These backups of the loss are offline, and no target that answers has the same files.
 	lacking := slices.DeleteFunc(slices.Clone(l.backups), func(b choose.Backup) bool {
 		ofLoss := !b.Order().Before(l.From) && b.Order().Before(l.To)
-		return !ofLoss || b.Offline == "" || l.hasTwin(b)
+		return !ofLoss || b.Offline == "" || l.hasReachableCopy(b)
 	})
 
 	// A backup from the end of the loss or later should lack as many files as the loss has recorded.
@@ -201,8 +201,8 @@ func (l lossOf) connectGap(why string) report.Gap {
 	}
 }
 
-// hasTwin reports whether a target that answers has a backup with the same files as b.
-func (l lossOf) hasTwin(b choose.Backup) bool {
+// hasReachableCopy reports whether a target that answers has a backup with the same files as b.
+func (l lossOf) hasReachableCopy(b choose.Backup) bool {
 	return slices.ContainsFunc(l.backups, func(o choose.Backup) bool {
 		return o.Offline == "" && o.Root.Subtree == b.Root.Subtree
 	})
@@ -210,7 +210,7 @@ func (l lossOf) hasTwin(b choose.Backup) bool {
 
 // lossGaps returns a gap for each open loss that has files in the path of the restore o.
 func (h *History) lossGaps(ctx context.Context, parts []Part, o RestoreOptions) (gaps []report.Gap, err error) {
-	if h.named(parts[0].Backup) {
+	if h.isNamedByID(parts[0].Backup) {
 		return nil, nil
 	}
 

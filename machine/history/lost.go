@@ -183,7 +183,7 @@ func (h *History) planLost(
 	}
 
 	// Encrypted files may have replaced the lost ones under other names. Select only those that the disk still has.
-	noise := slices.DeleteFunc(found.Noise, func(f loss.File) bool { return !hasNoise(dest.of(f.Path)) })
+	noise := slices.DeleteFunc(found.Noise, func(f loss.File) bool { return !looksEncrypted(dest.pathOf(f.Path)) })
 	var parts []lostPart
 	for _, s := range loss.Select(files, noise) {
 		parts = append(parts, lostPart{Selection: s, destination: dest})
@@ -221,8 +221,8 @@ func (l lossOf) destination(o RestoreOptions, found loss.Found) (destination, er
 		dir: filepath.Join(o.folderFor(folder), osfs.FitPath(filepath.Base(folder)))}, nil
 }
 
-// of returns the path on this machine for a path of the backups.
-func (d destination) of(name string) string {
+// pathOf returns the path on this machine for a path of the backups.
+func (d destination) pathOf(name string) string {
 	if d.inside != "/" {
 		name = name[len(d.inside):]
 	}
@@ -236,7 +236,7 @@ func (d destination) missing(
 	files []loss.File, ransomware bool,
 ) (missing, older []loss.File, failed []report.FileError) {
 	for _, f := range files {
-		name := d.of(f.Path)
+		name := d.pathOf(f.Path)
 		info, err := os.Lstat(name)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
@@ -247,7 +247,7 @@ func (d destination) missing(
 			// It is back, or the user has put something else there.
 		case info.Size() == 0:
 			missing = append(missing, f)
-		case (ransomware || f.Kind == loss.Garbled) && !f.Noise() && hasNoise(name):
+		case (ransomware || f.Kind == loss.Garbled) && !f.Noise() && looksEncrypted(name):
 			missing = append(missing, f)
 		case f.Kind == loss.Absent && loss.Older(tree.Time{Sec: info.ModTime().Unix()}, f.Mtime):
 			older = append(older, f)
@@ -256,9 +256,9 @@ func (d destination) missing(
 	return missing, older, failed
 }
 
-// hasNoise reports whether a file on the disk looks encrypted. A file that cannot be read does not, so it stays, and
-// the next backup reports it.
-func hasNoise(name string) bool {
+// looksEncrypted reports whether a file on the disk looks encrypted. A file that cannot be read does not, so it stays,
+// and the next backup reports it.
+func looksEncrypted(name string) bool {
 	info, err := os.Lstat(name)
 	if err != nil || !info.Mode().IsRegular() || osfs.InCloud(name) {
 		return false

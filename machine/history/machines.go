@@ -42,7 +42,7 @@ func (h *History) Machines() (found []*History) {
 	for _, h := range found {
 		h.Name = h.Host
 		h.OldKey = age(h) > 0
-		if len(called(found, h.Host)) > 1 && !slices.Contains(own, h.newest()) {
+		if len(machinesNamed(found, h.Host)) > 1 && !slices.Contains(own, h.newest()) {
 			h.Name = h.longName()
 		}
 	}
@@ -55,8 +55,8 @@ func (h *History) Rivals(other *History) bool {
 	return h.newest().Related(other.newest()) && !h.newest().KnowsStolen(other.newest())
 }
 
-// called returns the machines with a name. The name is a host name, or [History.Name] from any target.
-func called(machines []*History, name string) []*History {
+// machinesNamed returns the machines with a name. The name is a host name, or [History.Name] from any target.
+func machinesNamed(machines []*History, name string) []*History {
 	return slices.DeleteFunc(slices.Clone(machines), func(h *History) bool {
 		return name != h.Host && name != h.longName()
 	})

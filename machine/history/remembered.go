@@ -13,17 +13,17 @@ import (
 	"coffer/upstream"
 )
 
-// remember completes found and errs: for each target that did not answer, it reads the backups from the cache.
-func remember(ctx context.Context, targets []*machine.Target, f From, found []*History, errs []error) {
+// fillFromCache completes found and errs: for each target that did not answer, it reads the backups from the cache.
+func fillFromCache(ctx context.Context, targets []*machine.Target, f From, found []*History, errs []error) {
 	for i, t := range targets {
 		silent := errors.Is(errs[i], upstream.ErrUnavailable) || errors.Is(errs[i], context.DeadlineExceeded)
 		if found[i] != nil || !silent {
 			continue
 		}
 
-		h, err := remembered(ctx, t, f.Host)
+		h, err := cachedHistory(ctx, t, f.Host)
 		if err == nil && f.Until != "" {
-			err = h.until(f.Until)
+			err = h.dropAfter(f.Until)
 		}
 		if err == nil {
 			found[i], errs[i] = h, nil
@@ -31,8 +31,8 @@ func remember(ctx context.Context, targets []*machine.Target, f From, found []*H
 	}
 }
 
-// remembered returns the backups of a target from the cache of this machine, without a request.
-func remembered(ctx context.Context, t *machine.Target, host string) (*History, error) {
+// cachedHistory returns the backups of a target from the cache of this machine, without a request.
+func cachedHistory(ctx context.Context, t *machine.Target, host string) (*History, error) {
 	repos, err := t.Cached()
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (h *History) recallOffline(ctx context.Context) {
 		}
 
 		// If the cache lacks backups that this machine has made, Uncached reports them.
-		in, err := remembered(ctx, t, h.from.Host)
+		in, err := cachedHistory(ctx, t, h.from.Host)
 		if err == nil {
 			h.cached = append(h.cached, in)
 		}
@@ -95,8 +95,10 @@ func describeOffline(t *machine.Target) offlineTarget {
 	return offline
 }
 
-// forgot reports whether a read from the cache failed with err because the cache lacks the folder.
-func (h *History) forgot(err error) bool { return h.Away && errors.Is(err, upstream.ErrUnavailable) }
+// isCacheMiss reports whether a read from the cache failed with err because the cache lacks the folder.
+func (h *History) isCacheMiss(err error) bool {
+	return h.Away && errors.Is(err, upstream.ErrUnavailable)
+}
 
 // Backups of a folder to two targets count as the same version if less time than sameRun is between them.
 const sameRun = 10 * time.Minute

@@ -39,12 +39,12 @@ func (h *History) Search(ctx context.Context, word string, until time.Time) ([]F
 		err := x.read(ctx, one, one.backups)
 
 		// The cache has the directories of the last backup, but not always those of older ones.
-		if one.history.forgot(err) {
+		if one.history.isCacheMiss(err) {
 			err = x.read(ctx, one, one.backups[len(one.backups)-1:])
 		}
 
 		// Callers say which other targets do not answer.
-		if one.history == h || !one.history.forgot(err) {
+		if one.history == h || !one.history.isCacheMiss(err) {
 			failed = errors.Join(failed, err)
 		}
 	}

@@ -21,7 +21,7 @@ import (
 func NewFolder(path string) (config.Folder, error) {
 	if err := readable(path); err != nil {
 		if os.IsNotExist(err) {
-			return config.Folder{}, missing(path)
+			return config.Folder{}, missingError(path)
 		}
 		return config.Folder{}, fmt.Errorf("%s: %w", path, err)
 	}

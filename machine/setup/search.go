@@ -194,16 +194,16 @@ func (p *searchedTarget) has(s *snapshot.Snapshot) bool {
 	return slices.ContainsFunc(p.all.Backups, func(other *snapshot.Snapshot) bool { return other.ID == s.ID })
 }
 
-// is reports whether p is the target t of the settings in a backup. id is that of t, or "" if the backup lacks it.
-func (p *searchedTarget) is(t config.Target, id string) bool {
+// matches reports whether p is the target t of the settings in a backup. id is that of t, or "" if the backup lacks it.
+func (p *searchedTarget) matches(t config.Target, id string) bool {
 	if id != "" {
 		return id == p.id.String()
 	}
 	return t.SameAddress(p.Target) || (t.URL == p.URL && t.Name == p.Name)
 }
 
-// as returns the settings of t with the address and the access key of p.
-func (p *searchedTarget) as(t config.Target) config.Target {
+// settingsFor returns the settings of t with the address and the access key of p.
+func (p *searchedTarget) settingsFor(t config.Target) config.Target {
 	found := p.Target
 	found.Name = t.Name
 
@@ -235,7 +235,7 @@ func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps
 		case errors.Is(p.err, keyring.ErrNotSetUp):
 			// It answers, and has no backups.
 		case !errors.Is(p.err, seal.ErrKey):
-			gaps = append(gaps, unread(p.Name, p.err, r.HowToOpen(p.Target)))
+			gaps = append(gaps, unreadGap(p.Name, p.err, r.HowToOpen(p.Target)))
 		case p.profile.Host == last.Host && p.profile.Created.After(m.Ring.Profile().Created):
 			// The keys do not open it, and its profile shows a later key of the same host.
 			text := fmt.Sprintf("%q has backups of %q with a newer key, which was made %s.", p.Name, last.Host,
@@ -258,8 +258,8 @@ func (r *Recovery) HowToOpen(t config.Target) string {
 	return "Connect it, and add it: coffer target add " + address
 }
 
-// unread returns the gap for a target whose backups could not all be listed because of err.
-func unread(name string, err error, hint string) report.Gap {
+// unreadGap returns the gap for a target whose backups could not all be listed because of err.
+func unreadGap(name string, err error, hint string) report.Gap {
 	gap := report.Gap{Kind: choose.Offline, Text: fmt.Sprintf("There may be a newer backup: %v.", err), Hint: hint}
 	switch {
 	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):

@@ -26,8 +26,8 @@ const targetFolder = "coffer"
 // mistake could put the backups on the internal disk instead of the external one.
 var ErrMissing = errors.New("there is no")
 
-// missing returns [ErrMissing] with a hint, if possible an existing folder with a similar name.
-func missing(path string) error {
+// missingError returns [ErrMissing] with a hint, if possible an existing folder with a similar name.
+func missingError(path string) error {
 	hint := "Plug the disk in, or create the folder first."
 	if near := similar(path); near != "" {
 		hint = "Did you mean " + near + "?"
@@ -62,7 +62,7 @@ func NewTarget(address string) (config.Target, error) {
 func folderTarget(path string) (config.Target, error) {
 	entries, err := os.ReadDir(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return config.Target{}, missing(path)
+		return config.Target{}, missingError(path)
 	}
 	if err != nil {
 		return config.Target{}, err

@@ -27,14 +27,14 @@ type HeirPage struct {
 // Handwritten returns the words that the font cannot print. A sheet has an empty line for each of them.
 func (h HeirPage) Handwritten() []string {
 	all := strings.Fields(strings.Join(slices.Concat([]string{h.Owner, h.Place}, h.People, h.Folders), " "))
-	return slices.DeleteFunc(all, func(word string) bool { return latin(word) != blank })
+	return slices.DeleteFunc(all, func(word string) bool { return toWindows1252(word) != blank })
 }
 
 // blank is the line on which the owner writes a word by hand.
 const blank = "______________"
 
-// latin converts text for the standard fonts of PDF. A word that they cannot print becomes a blank.
-func latin(text string) string {
+// toWindows1252 converts text for the standard fonts of PDF. A word that they cannot print becomes a blank.
+func toWindows1252(text string) string {
 	words := strings.Fields(norm.NFC.String(text))
 	for i, word := range words {
 		encoded, err := charmap.Windows1252.NewEncoder().String(word)
@@ -130,7 +130,7 @@ const (
 func (p heirWriter) write(style string, points, indent float64, format string, args ...any) {
 	p.SetFont(sheetFont, style, points)
 	p.SetX(heirMargin + indent)
-	p.MultiCell(0, points*heirLineHeight, latin(fmt.Sprintf(format, args...)), "", "L", false)
+	p.MultiCell(0, points*heirLineHeight, toWindows1252(fmt.Sprintf(format, args...)), "", "L", false)
 }
 
 func (p heirWriter) text(format string, args ...any) { p.write("", p.size, 0, format, args...) }

@@ -107,7 +107,7 @@ func (s Text) Handwritten() []string {
 	}
 
 	words := strings.Fields(strings.Join(texts, " "))
-	return slices.DeleteFunc(words, func(word string) bool { return latin(word) != blank })
+	return slices.DeleteFunc(words, func(word string) bool { return toWindows1252(word) != blank })
 }
 
 // The sizes of the text, in points.
@@ -183,7 +183,7 @@ const lineHeight = 0.46
 func (p sheetWriter) write(font, style string, points, indent float64, text string) {
 	p.SetFont(font, style, points)
 	p.SetX(sheetMargin + indent)
-	p.MultiCell(0, points*lineHeight, latin(text), "", "L", false)
+	p.MultiCell(0, points*lineHeight, toWindows1252(text), "", "L", false)
 }
 
 func (p sheetWriter) text(text string) { p.write(sheetFont, "", p.size, 0, text) }
@@ -222,8 +222,8 @@ func (p sheetWriter) secret(label, text string) {
 func (p sheetWriter) labelled(label, text string) {
 	const column = 48
 	p.SetFont(sheetFont, "", p.size)
-	if p.GetStringWidth(latin(label)) < column-2 {
-		p.CellFormat(column, p.size*lineHeight, latin(label), "", 0, "", false, 0, "")
+	if p.GetStringWidth(toWindows1252(label)) < column-2 {
+		p.CellFormat(column, p.size*lineHeight, toWindows1252(label), "", 0, "", false, 0, "")
 	} else {
 		p.text(label)
 	}

@@ -155,8 +155,8 @@ func (f file) Stat(e *tree.Entry) error {
 	return nil
 }
 
-// stored are the headers that a backup keeps, besides the metadata.
-var stored = []string{
+// storedHeaders are the headers that a backup keeps, besides the metadata.
+var storedHeaders = []string{
 	"Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Content-Type",
 	"X-Amz-Storage-Class",
 }
@@ -165,7 +165,7 @@ var stored = []string{
 func (f file) Details(e *tree.Entry) error {
 	headers := make(map[string]string)
 	for name := range f.header {
-		if strings.HasPrefix(name, "X-Amz-Meta-") || slices.Contains(stored, name) {
+		if strings.HasPrefix(name, "X-Amz-Meta-") || slices.Contains(storedHeaders, name) {
 			headers[name] = f.header.Get(name)
 		}
 	}

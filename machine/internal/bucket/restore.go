@@ -133,7 +133,7 @@ func putOptions(e snapshot.Entry) (minio.PutObjectOptions, error) {
 	}
 
 	// The remaining headers are the metadata.
-	for _, name := range stored {
+	for _, name := range storedHeaders {
 		delete(h, name)
 	}
 	o.UserMetadata = h
