@@ -350,7 +350,7 @@ func (runner *endpointRunner) url() string {
 
 // listen tries to open the port of the endpoint.
 func (e *endpoint) listen(ctx context.Context) ([]net.Listener, error) {
-	all, err := on(e.settings.Listen)(ctx)
+	all, err := listenOn(e.settings.Listen)(ctx)
 	e.health.notePort(err)
 	return all, err
 }

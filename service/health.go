@@ -20,9 +20,9 @@ import (
 	"coffer/upstream"
 )
 
-// unusedTold is how long the endpoint may be without its target before this is a problem, if no request fails
+// unusedGrace is how long the endpoint may be without its target before this is a problem, if no request fails
 // meanwhile. A laptop is often offline.
-const unusedTold = time.Hour
+const unusedGrace = time.Hour
 
 // health sums up the results of an endpoint's last requests. The endpoint reads its claim at the target each minute, so
 // there are results even if no program uses it.
@@ -32,11 +32,11 @@ type health struct {
 	tried     bool  // the endpoint has tried to open its port
 	portError error // the result of the last try
 
-	answered  bool      // the target has answered at least once
-	lastWrite time.Time // of a program, and successful
-	failure   error     // nil: the endpoint works
-	refused   bool      // a program has got the failure
-	lasting   bool      // only a write can show that the failure is over, for example on a full disk
+	answered      bool      // the target has answered at least once
+	lastWrite     time.Time // of a program, and successful
+	failure       error     // nil: the endpoint works
+	requestFailed bool      // a program has got the failure
+	needsWrite    bool      // only a write can show that the failure is over, for example on a full disk
 }
 
 // notePort records an attempt to open the port.
@@ -61,8 +61,8 @@ func (h *health) noteRequest(r proxy.Result) {
 
 	if r.Err != nil {
 		h.failure = r.Err
-		h.refused = true
-		h.lasting = r.Write && !isOutage(r.Err)
+		h.requestFailed = true
+		h.needsWrite = r.Write && !isOutage(r.Err)
 		return
 	}
 	if r.Write {
@@ -80,7 +80,7 @@ func (h *health) noteOwn(r proxy.Result) {
 	switch {
 	case r.Err == nil:
 		h.succeed(r.Write)
-	case !h.refused && !errors.Is(r.Err, context.Canceled):
+	case !h.requestFailed && !errors.Is(r.Err, context.Canceled):
 		h.failure = r.Err
 	}
 }
@@ -89,10 +89,10 @@ func (h *health) noteOwn(r proxy.Result) {
 // holds the lock.
 func (h *health) succeed(write bool) {
 	h.answered = true
-	if write || !h.lasting {
+	if write || !h.needsWrite {
 		h.failure = nil
-		h.refused = false
-		h.lasting = false
+		h.requestFailed = false
+		h.needsWrite = false
 	}
 }
 
@@ -138,8 +138,8 @@ func (h *health) problems(t *machine.Target) []daemon.Problem {
 	if remedy != "" {
 		p.Hint = remedy + " · " + p.Hint
 	}
-	if !h.refused {
-		p.After = unusedTold
+	if !h.requestFailed {
+		p.After = unusedGrace
 	}
 	return []daemon.Problem{p}
 }

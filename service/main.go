@@ -90,7 +90,7 @@ func start(ctx context.Context, args []string, flows func(file string) []ask.Off
 		fmt.Println("cofferd", coffer.Version())
 		return nil
 	case *onlyTell:
-		return tell(ctx, file, failure())
+		return tell(ctx, file, serviceFailure())
 	}
 
 	s, err := open(file)

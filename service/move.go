@@ -367,7 +367,7 @@ func (v *mover) attempt(ctx context.Context, e *endpoint) error {
 // advance copies the objects if a move is planned, switches if they have moved, and otherwise deletes leftovers.
 func (v *mover) advance(ctx context.Context, e *endpoint) error {
 	if e.moved.Load() {
-		if err := v.follow(ctx, e); err != nil {
+		if err := v.switchEndpoint(ctx, e); err != nil {
 			return err
 		}
 	}
@@ -392,12 +392,12 @@ func (v *mover) advance(ctx context.Context, e *endpoint) error {
 	if err := e.claim.CommitMove(ctx, location); err != nil {
 		return err
 	}
-	return v.follow(ctx, e)
+	return v.switchEndpoint(ctx, e)
 }
 
-// follow starts an endpoint at the new location, by reloading the settings, and returns errSwitched. If the objects
-// have not moved, it lets programs write again.
-func (v *mover) follow(ctx context.Context, e *endpoint) error {
+// switchEndpoint starts an endpoint at the new location, by reloading the settings, and returns errSwitched. If the
+// objects have not moved, it lets programs write again.
+func (v *mover) switchEndpoint(ctx context.Context, e *endpoint) error {
 	// The settings of e may lack the new target.
 	t, err := v.service.Machine().Target(e.target.Name)
 	if err != nil {
@@ -431,7 +431,7 @@ func (v *mover) copy(ctx context.Context, e *endpoint, location machine.ObjectLo
 		return err
 	}
 	defer t.Hold()()
-	if err := v.clear(ctx, e, t, keys.RepositoryID()); err != nil {
+	if err := v.clearDestination(ctx, e, t, keys.RepositoryID()); err != nil {
 		return err
 	}
 
@@ -472,8 +472,8 @@ func (v *mover) progress(p objects.Progress) {
 	})
 }
 
-// clear makes sure that a repository at the target t has no S3 objects, except for copies of those of e.
-func (v *mover) clear(ctx context.Context, e *endpoint, t *machine.Target, repository seal.ID) error {
+// clearDestination makes sure that a repository at the target t has no S3 objects, except for copies of those of e.
+func (v *mover) clearDestination(ctx context.Context, e *endpoint, t *machine.Target, repository seal.ID) error {
 	if err := checkUnused(ctx, e, t); err != nil {
 		return err
 	}

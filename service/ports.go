@@ -88,15 +88,15 @@ func (p *ports) problems() []daemon.Problem {
 
 // PortIsTaken reports whether a program listens at address, so that the service could not.
 func PortIsTaken(ctx context.Context, address string) bool {
-	all, err := on(address)(ctx)
+	all, err := listenOn(address)(ctx)
 	if err == nil {
 		all[0].Close()
 	}
 	return errors.Is(err, syscall.EADDRINUSE)
 }
 
-// on returns a function for [ports.open] that listens at one TCP address.
-func on(address string) func(context.Context) ([]net.Listener, error) {
+// listenOn returns a function for [ports.open] that listens at one TCP address.
+func listenOn(address string) func(context.Context) ([]net.Listener, error) {
 	return func(ctx context.Context) ([]net.Listener, error) {
 		if e, simulated := env.As[Env](); simulated {
 			l, err := e.Listen(address)

@@ -33,7 +33,7 @@ func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error
 		case <-time.After(interval):
 			before := state
 			m := s.Machine()
-			state = stateOf(m.File) + otherState(m)
+			state = fingerprintFiles(m.File) + fingerprintKeys(m)
 
 			// Reload only if the files differ from those that were read. An editor may still write, so two checks in a
 			// row must also agree.
@@ -45,8 +45,8 @@ func (s *service) watchSettings(ctx context.Context, hup <-chan os.Signal) error
 	}
 }
 
-// stateOf identifies the contents of files by their sizes and times.
-func stateOf(files ...string) (state string) {
+// fingerprintFiles identifies the contents of files by their sizes and times.
+func fingerprintFiles(files ...string) (state string) {
 	for _, file := range files {
 		if info, err := os.Stat(file); err == nil {
 			state += fmt.Sprintln(file, info.Size(), info.ModTime().UnixNano())
@@ -55,10 +55,10 @@ func stateOf(files ...string) (state string) {
 	return state
 }
 
-// otherState returns a text that changes when a reload is needed although the settings file is the same. It identifies
-// the S3 endpoint's certificate, the key in the state folder, and the targets that need backups with it.
-func otherState(m *machine.Machine) string {
-	state := stateOf(m.Settings.S3.TLSCert, m.Settings.S3.TLSKey) + m.Ring.Profile().Repository.String()
+// fingerprintKeys returns a text that changes when a reload is needed although the settings file is the same. It
+// identifies the S3 endpoint's certificate, the key in the state folder, and the targets that need backups with it.
+func fingerprintKeys(m *machine.Machine) string {
+	state := fingerprintFiles(m.Settings.S3.TLSCert, m.Settings.S3.TLSKey) + m.Ring.Profile().Repository.String()
 	for _, t := range m.Targets() {
 		state += fmt.Sprint(t.NeedsNewBackups())
 	}
@@ -74,10 +74,10 @@ func (s *service) ReloadSettings() daemon.Configured {
 	defer s.systemd.Ready()
 	defer s.Note(daemon.Event{Kind: daemon.Reloaded})
 
-	state := stateOf(s.Machine().File) // before reading, so that a later change is noticed
+	state := fingerprintFiles(s.Machine().File) // before reading, so that a later change is noticed
 	restart, err := s.reload()
 	m := s.Machine()
-	s.seen.Store(state + otherState(m))
+	s.seen.Store(state + fingerprintKeys(m))
 	s.s3.reload(m) // also after a mistake in the file, because the certificate may be new
 
 	s.mu.Lock()

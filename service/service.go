@@ -45,15 +45,15 @@ type service struct {
 	flows      []ask.Offer // that the page offers
 	pageWanted chan struct{}
 	page       atomic.Pointer[web.Web] // nil until it has a port
-	history    atomic.Pointer[opened]
+	history    atomic.Pointer[cachedHistory]
 
 	reloading sync.Mutex
 	seen      atomic.Value // string: the state of the files when they were last read
 
-	mu      sync.Mutex // protects what problems reads, because the daemon may call it before run has set Daemon
-	machine *machine.Machine
-	mistake error // in the settings file
-	vault   []machine.Finding
+	mu            sync.Mutex // protects what problems reads, because the daemon may call it before run has set Daemon
+	machine       *machine.Machine
+	mistake       error // in the settings file
+	vaultFindings []machine.Finding
 }
 
 // Env replaces the control socket, the port of the metrics, and the log. It has no systemd. See package env.
@@ -77,7 +77,7 @@ func Run(ctx context.Context, file string) error {
 // open reads the settings in file and the key, and returns a service that does not run yet. Its errors have the exit
 // status for wrong settings.
 func open(file string) (*service, error) {
-	state := stateOf(file) // before reading, so that a later change is noticed
+	state := fingerprintFiles(file) // before reading, so that a later change is noticed
 	c, err := config.LoadUser(file)
 	if err != nil {
 		return nil, &exitError{err, exitConfig,
@@ -104,7 +104,7 @@ func open(file string) (*service, error) {
 	}
 
 	s.systemd = telemetry.NewNotifier(log)
-	s.seen.Store(state + otherState(s.machine))
+	s.seen.Store(state + fingerprintKeys(s.machine))
 	return s, nil
 }
 
@@ -195,7 +195,7 @@ func (s *service) serveMetrics(ctx context.Context) error {
 	if m.Settings.Metrics.Listen == "" {
 		return nil
 	}
-	l := s.ports.open(ctx, "metrics", on(m.Settings.Metrics.Listen))
+	l := s.ports.open(ctx, "metrics", listenOn(m.Settings.Metrics.Listen))
 	if l == nil {
 		return nil
 	}

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	restartAfter = time.Minute
-	toldFailure  = 3        // the user is told of this failure in a row
-	maxLog       = 10 << 20 // bytes; at a start, a longer log replaces service.log.old
+	restartAfter         = time.Minute
+	failuresBeforeNotice = 3        // the user is told of this failure in a row
+	maxLog               = 10 << 20 // bytes; at a start, a longer log replaces service.log.old
 )
 
 func logFile(c *config.User) string { return filepath.Join(c.StateDir, "service.log") }
@@ -39,7 +39,7 @@ func Supervise(ctx context.Context, file string) error {
 // and once in a series of failures.
 func supervise(ctx context.Context, file string, pause time.Duration, program string, args ...string) error {
 	report := func(why error) error {
-		p := failure()
+		p := serviceFailure()
 		p.Hint = human.Sentence(why.Error())
 		return tell(ctx, file, p)
 	}
@@ -69,7 +69,7 @@ func supervise(ctx context.Context, file string, pause time.Duration, program st
 		if time.Since(began) > time.Hour {
 			failures = 1
 		}
-		if failures == toldFailure {
+		if failures == failuresBeforeNotice {
 			_ = report(err) // there is no other way to reach the user
 		}
 		if !sleep.For(ctx, pause) {

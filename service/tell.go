@@ -34,8 +34,8 @@ func tell(ctx context.Context, file string, p daemon.Problem) error {
 	return errors.Join(errs...)
 }
 
-// failure returns the problem that tell reports.
-func failure() daemon.Problem {
+// serviceFailure returns the problem that tell reports.
+func serviceFailure() daemon.Problem {
 	p := daemon.Problem{ID: "failed", Kind: "failed", Since: time.Now()}
 	p.Text = "The backup service has failed, so nothing is backed up."
 	p.Hint = "See why: systemctl --user status coffer"

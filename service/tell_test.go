@@ -9,7 +9,7 @@ import (
 func TestFailure(t *testing.T) {
 	for status, want := range map[string]string{"": "nothing is backed up.", "1": "nothing is backed up.", "75": "The first one continues."} {
 		t.Setenv("MONITOR_EXIT_STATUS", status)
-		if p := failure(); !strings.HasSuffix(p.Text, want) {
+		if p := serviceFailure(); !strings.HasSuffix(p.Text, want) {
 			t.Errorf("status %q: got %+v", status, p)
 		}
 	}

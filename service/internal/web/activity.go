@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	shownLines = 300
-	shownPaths = 500              // of each kind of change
-	together   = 10 * time.Minute // backups of the same changes to several targets share a line if they are so close
+	shownLines     = 300
+	shownPaths     = 500              // of each kind of change
+	sameLineWithin = 10 * time.Minute // backups of the same changes to several targets share a line if they are so close
 )
 
 // activityLine is an event in the activity.
@@ -66,7 +66,7 @@ func (l activityLine) sameBackup(later activityLine) bool {
 	}
 
 	otherTarget := !slices.Contains(later.Targets, l.Targets[0])
-	closeInTime := later.Folder.At.Sub(l.Folder.At) < together
+	closeInTime := later.Folder.At.Sub(l.Folder.At) < sameLineWithin
 	sameCount := later.Report.New+later.Report.Changed == l.Report.New+l.Report.Changed
 	return otherTarget && closeInTime && sameCount
 }

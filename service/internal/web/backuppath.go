@@ -57,8 +57,8 @@ func parseBackupPath(form url.Values) (p backupPath, err error) {
 	return p.To(p.Path), err
 }
 
-// whole returns the absolute path on this machine, with "~" expanded.
-func (p backupPath) whole() string {
+// absolute returns the absolute path on this machine, with "~" expanded.
+func (p backupPath) absolute() string {
 	whole, _ := config.Expand("/", p.Path) // parseBackupPath has checked it
 	return whole
 }
@@ -93,7 +93,7 @@ func (p backupPath) Name() string { return path.Base(home(p.Path)) }
 
 // Way returns the breadcrumbs of p: the folders from top, a path on this machine, down to p.
 func (p backupPath) Way(top string) (all []backupPath) {
-	for ; p.Path != "." && p.Path != "/" && len(p.whole()) >= len(top); p.Path = path.Dir(p.Path) {
+	for ; p.Path != "." && p.Path != "/" && len(p.absolute()) >= len(top); p.Path = path.Dir(p.Path) {
 		all = append([]backupPath{p}, all...)
 	}
 	return all
@@ -138,11 +138,11 @@ func (w *Web) picked(r *http.Request) (all []version, err error) {
 			return nil, err
 		}
 
-		v, err := h.At(r.Context(), p.whole(), p.At)
+		v, err := h.At(r.Context(), p.absolute(), p.At)
 		if err != nil {
 			return nil, err
 		}
-		if why := away(v.In); why != nil {
+		if why := offlineError(v.In); why != nil {
 			return nil, why
 		}
 		all = append(all, version{backupPath: p, Version: v, history: h})
@@ -165,8 +165,8 @@ func (v version) open(ctx context.Context) (f *io.SectionReader, kind string, er
 	return f, http.DetectContentType(head), err
 }
 
-// away says what to do if the only target with the content does not answer. Otherwise, it returns nil.
-func away(h *history.History) *pageError {
+// offlineError says what to do if the only target with the content does not answer. Otherwise, it returns nil.
+func offlineError(h *history.History) *pageError {
 	if !h.Away {
 		return nil
 	}
@@ -180,5 +180,5 @@ func away(h *history.History) *pageError {
 	return &pageError{http.StatusServiceUnavailable, fmt.Sprintf("This version is on %q.", h.Target.Name), do}
 }
 
-// typed returns a field of a form, without the spaces around it.
-func typed(r *http.Request, name string) string { return strings.TrimSpace(r.FormValue(name)) }
+// trimmedField returns a field of a form, without the spaces around it.
+func trimmedField(r *http.Request, name string) string { return strings.TrimSpace(r.FormValue(name)) }

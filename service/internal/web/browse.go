@@ -132,7 +132,7 @@ func (w *Web) restore(r *http.Request) (page, error) {
 		return page{}, err
 	}
 
-	b := &restoreView{backupPath: p, Word: typed(r, "find"), Headline: w.config.Service.Status().Headline}
+	b := &restoreView{backupPath: p, Word: trimmedField(r, "find"), Headline: w.config.Service.Status().Headline}
 	b.Visit = w.visiting()
 	view := page{Name: "restore", Title: "Restore", Body: b}
 	if !p.At.IsZero() {
@@ -184,14 +184,14 @@ func (b *restoreView) listTop(h *history.History) {
 // listFolder lists what a folder contained, and what was deleted from it before. It also finds the previous and the
 // next backup, for the links to them.
 func (b *restoreView) listFolder(ctx context.Context, h *history.History) error {
-	v, err := h.At(ctx, b.whole(), b.At)
+	v, err := h.At(ctx, b.absolute(), b.At)
 	if err != nil {
 		return err
 	}
 
 	b.Crumbs = b.Way(v.In.Top(v.Backup))
 	b.Time = v.Time
-	b.Away = away(v.In)
+	b.Away = offlineError(v.In)
 	b.Gone = b.deletedAt(ctx, h)
 	all, err := children(ctx, v.In, v.Backup, v.Inside)
 	if err != nil && b.Away != nil { // this machine has never seen the folder
@@ -231,14 +231,14 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 // deletedAt returns the time of the first backup after the deletion of p. It returns the zero time if p is not known to
 // be deleted now, whatever time p names.
 func (p backupPath) deletedAt(ctx context.Context, h *history.History) time.Time {
-	last, err := h.At(ctx, p.whole(), time.Time{})
+	last, err := h.At(ctx, p.absolute(), time.Time{})
 	if err != nil || !last.Deleted {
 		return time.Time{}
 	}
 
 	// The user may have put it back since the last backup, or may only leave it out of backups. A share may hang.
-	if p.Machine == "" && !config.OnShare(p.whole()) {
-		_, err = os.Lstat(p.whole())
+	if p.Machine == "" && !config.OnShare(p.absolute()) {
+		_, err = os.Lstat(p.absolute())
 		if err == nil {
 			return time.Time{}
 		}
@@ -328,12 +328,12 @@ func (w *Web) file(r *http.Request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
-	all, err := h.Versions(r.Context(), p.whole())
+	all, err := h.Versions(r.Context(), p.absolute())
 	if len(all) == 0 {
 		return page{}, err
 	}
 
-	b := &fileView{Versions: all, Local: local(p.whole(), all), Unread: err}
+	b := &fileView{Versions: all, Local: localVersion(p.absolute(), all), Unread: err}
 	var times []time.Time
 	for _, v := range all {
 		times = append(times, v.Time)
@@ -352,7 +352,7 @@ func (w *Web) file(r *http.Request) (page, error) {
 	}
 
 	b.item = item{backupPath: p, Entry: v.Entry, Saved: v.Time}
-	b.Away = away(v.In)
+	b.Away = offlineError(v.In)
 	b.findNeighbours(r.Context(), h)
 	view := page{Name: "file", Title: p.Name(), Live: b.Away != nil, Body: b}
 	if b.Away != nil || v.Entry.Type != "file" {
@@ -373,8 +373,8 @@ func (w *Web) file(r *http.Request) (page, error) {
 	return view, err
 }
 
-// local returns the index of the version that has the size and the time of a file on this machine, or -1.
-func local(file string, all []history.Version) int {
+// localVersion returns the index of the version that has the size and the time of a file on this machine, or -1.
+func localVersion(file string, all []history.Version) int {
 	if config.OnShare(file) { // it may hang
 		return -1
 	}
@@ -386,7 +386,7 @@ func local(file string, all []history.Version) int {
 
 // findNeighbours finds the files next to b in its folder. If it cannot read the folder, there are none.
 func (b *fileView) findNeighbours(ctx context.Context, h *history.History) {
-	v, err := h.At(ctx, b.whole(), b.At)
+	v, err := h.At(ctx, b.absolute(), b.At)
 	if err != nil {
 		return
 	}

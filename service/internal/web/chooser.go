@@ -79,9 +79,9 @@ func startFolders() []localFolder {
 	return all
 }
 
-// wayTo returns the breadcrumbs of dir: the folders from the nearest of the starts down to dir. Outside all starts,
-// they begin at the root.
-func wayTo(dir string, starts []localFolder) []localFolder {
+// breadcrumbs returns the breadcrumbs of dir: the folders from the nearest of the starts down to dir. Outside all
+// starts, they begin at the root.
+func breadcrumbs(dir string, starts []localFolder) []localFolder {
 	var way []localFolder
 	for {
 		if i := slices.IndexFunc(starts, func(f localFolder) bool { return f.Path == dir }); i >= 0 {
@@ -102,7 +102,7 @@ func listFolder(d draft, several bool) *chooser {
 	c := &chooser{Several: several, Folders: startFolders()}
 	if d.folder != "" {
 		var err error
-		c.Way = wayTo(d.folder, c.Folders)
+		c.Way = breadcrumbs(d.folder, c.Folders)
 		c.Folders, err = subfolders(d.folder)
 		if err != nil {
 			c.Problem = "coffer cannot look into this folder: " + withoutName(err).Error() + "."

@@ -21,11 +21,11 @@ type face struct {
 	cancel context.CancelFunc
 	ended  chan struct{} // closed when the last screen is there
 
-	mu      sync.Mutex
-	screen  screen
-	version int           // counts the changes of screen
-	moved   chan struct{} // closed and replaced when screen gets a new ID
-	replies chan reply    // for the open question
+	mu            sync.Mutex
+	screen        screen
+	version       int           // counts the changes of screen
+	screenChanged chan struct{} // closed and replaced when screen gets a new ID
+	replies       chan reply    // for the open question
 
 	last     answered
 	warnings transcript            // from before the last answer; the last screen repeats them
@@ -80,12 +80,12 @@ type answered struct {
 func startFace(ctx context.Context, flow ask.Flow, idle *idleTimer, log *zap.Logger) *face {
 	ctx, cancel := context.WithCancel(ctx)
 	f := &face{
-		idle:   idle,
-		cancel: cancel,
-		ended:  make(chan struct{}),
-		screen: screen{ID: rand.Text()},
-		moved:  make(chan struct{}),
-		warned: make(map[string]transcript),
+		idle:          idle,
+		cancel:        cancel,
+		ended:         make(chan struct{}),
+		screen:        screen{ID: rand.Text()},
+		screenChanged: make(chan struct{}),
+		warned:        make(map[string]transcript),
 	}
 
 	idle.begin()
@@ -129,15 +129,15 @@ func (f *face) show(s screen) {
 	s.ID = rand.Text()
 	f.screen = s
 	f.version++
-	close(f.moved)
-	f.moved = make(chan struct{})
+	close(f.screenChanged)
+	f.screenChanged = make(chan struct{})
 }
 
 // finish shows the last screen, with the result of the flow and the warnings of its earlier screens.
 func (f *face) finish(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	told := f.warnings.then(f.screen.Told)
+	told := f.warnings.followedBy(f.screen.Told)
 	if err != nil {
 		told = told.withoutTicks()
 	}
@@ -174,7 +174,7 @@ func (f *face) open(q ask.Screen) (id string, replies <-chan reply) {
 
 	// If the question returns after a mistake, show its messages and the user's input again.
 	if q.Mistake != nil && q.Title == f.last.title {
-		s.Told = f.last.told.then(s.Told)
+		s.Told = f.last.told.followedBy(s.Told)
 		s.draft = f.last.draft
 	}
 
@@ -182,7 +182,7 @@ func (f *face) open(q ask.Screen) (id string, replies <-chan reply) {
 	if earlier, asked := f.warned[q.Title]; asked && f.last.back {
 		f.warnings = earlier
 	}
-	f.warnings = f.warnings.then(s.Told.warnings())
+	f.warnings = f.warnings.followedBy(s.Told.warnings())
 	f.warned[q.Title] = f.warnings
 
 	f.last = answered{}
@@ -201,7 +201,7 @@ func (f *face) reply(id string, r reply, entered draft) {
 	}
 
 	f.last = answered{title: s.Question.Title, told: s.Told, draft: entered, back: errors.Is(r.err, ask.ErrBack)}
-	f.warnings = f.warnings.then(s.Told.warnings())
+	f.warnings = f.warnings.followedBy(s.Told.warnings())
 	f.show(screen{Steps: s.Steps, Step: s.Step})
 	f.replies <- r
 }
@@ -258,8 +258,8 @@ func (f *face) Progress(what string, done, all int64) {
 	f.version++
 }
 
-// now returns the screen and its version.
-func (f *face) now() (screen, int) {
+// current returns the screen and its version.
+func (f *face) current() (screen, int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.screen, f.version
@@ -269,7 +269,7 @@ func (f *face) now() (screen, int) {
 func (f *face) waitForScreen(ctx context.Context) {
 	for {
 		f.mu.Lock()
-		s, moved := f.screen, f.moved
+		s, moved := f.screen, f.screenChanged
 		f.mu.Unlock()
 		if s.Question != nil || s.Ended {
 			return

@@ -84,18 +84,19 @@ func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
 		return &pageError{http.StatusForbidden, "These are the backups of the whole computer.", hint}
 	}
 
-	if err := w.wizard.start(w.watched(offer)); err != nil {
+	if err := w.wizard.start(w.withAlerts(offer)); err != nil {
 		return err
 	}
 	w.wizard.showNext(rw, r)
 	return nil
 }
 
-// watched returns the flow of o, and reports when it shows a secret or changes a target. The flow itself does not
+// withAlerts returns the flow of o, and reports when it shows a secret or changes a target. The flow itself does not
 // report, so it cannot forget to.
-func (w *Web) watched(o ask.Offer) ask.Flow {
+func (w *Web) withAlerts(o ask.Offer) ask.Flow {
 	return func(ctx context.Context, f ask.Face) error {
-		witness := &witness{Face: f, service: w.config.Service, offer: o, targets: targetsOf(w.config.Machine().File)}
+		targets := fingerprintTargets(w.config.Machine().File)
+		witness := &witness{Face: f, service: w.config.Service, offer: o, targets: targets}
 		defer func() {
 			witness.checkTargets()
 
@@ -112,7 +113,7 @@ type witness struct {
 	ask.Face
 	service Service
 	offer   ask.Offer
-	targets string // see targetsOf
+	targets string // see fingerprintTargets
 	shown   bool   // a secret was reported
 }
 
@@ -140,7 +141,7 @@ func (w *witness) reportSecret(what string) {
 
 // checkTargets alerts the owner if the targets in the settings file have changed since the last call.
 func (w *witness) checkTargets() {
-	now := targetsOf(w.service.Machine().File)
+	now := fingerprintTargets(w.service.Machine().File)
 	if now != w.targets {
 		w.targets = now
 		w.alert("A place for your backups was changed", "coffer target")
@@ -151,8 +152,8 @@ func (w *witness) alert(what, remedy string) {
 	w.service.Alert(what+" in a browser", "If that was not you: "+remedy)
 }
 
-// targetsOf returns a text that changes with the targets in a settings file, and with their access keys.
-func targetsOf(file string) string {
+// fingerprintTargets returns a text that changes with the targets in a settings file, and with their access keys.
+func fingerprintTargets(file string) string {
 	u, err := config.LoadUser(file)
 	if err != nil {
 		return err.Error()

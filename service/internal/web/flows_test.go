@@ -198,9 +198,9 @@ func TestNewAccessKeyIsChange(t *testing.T) {
 	bucket := config.Target{Name: "b", URL: "https://s3.example.org/anna", AccessKeyFile: s.home("secret"), SecretKeyFile: s.home("secret")}
 	testfiles.Must(t, config.Add(file, &config.User{Targets: []config.Target{bucket}}))
 
-	before := targetsOf(file)
+	before := fingerprintTargets(file)
 	testfiles.Must(t, os.WriteFile(s.home("secret"), []byte("new"), 0o600))
-	if targetsOf(file) == before {
+	if fingerprintTargets(file) == before {
 		t.Error("the new key is no change")
 	}
 }

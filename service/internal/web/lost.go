@@ -71,7 +71,7 @@ func (w *Web) putBackLost(r *http.Request) (page, error) {
 	w.config.Service.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
 
 	// Only a backup can find that the files are back. If it cannot begin, the overview says why.
-	_ = w.start(ctx, daemon.BackupRequest{Folders: []string{f.Name}})
+	_ = w.startBackup(ctx, daemon.BackupRequest{Folders: []string{f.Name}})
 	return page{Name: "restored", Title: "Restored", Body: b}, nil
 }
 

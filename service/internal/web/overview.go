@@ -68,10 +68,12 @@ func (o overviewBody) Scheduled(folder string) (next time.Time) {
 	return next
 }
 
-func (w *Web) backUp(r *http.Request) error { return w.start(r.Context(), daemon.BackupRequest{}) }
+func (w *Web) backUp(r *http.Request) error {
+	return w.startBackup(r.Context(), daemon.BackupRequest{})
+}
 
-// start starts a backup, and waits a second for its beginning. The backup continues after the request has ended.
-func (w *Web) start(ctx context.Context, q daemon.BackupRequest) error {
+// startBackup starts a backup, and waits a second for its beginning. The backup continues after the request has ended.
+func (w *Web) startBackup(ctx context.Context, q daemon.BackupRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 

@@ -69,7 +69,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 
 	// Restores with the same Command are undone together.
 	o := history.RestoreOptions{Command: rand.Text()}
-	if to := typed(r, "to"); to != "" {
+	if to := trimmedField(r, "to"); to != "" {
 		dir, _ := os.UserHomeDir() // the settings need it, too
 		if o.To, err = config.Expand(dir, to); err != nil {
 			return page{}, err
@@ -80,7 +80,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	failed := 0
 	noUndo := ""
 	for i, v := range all {
-		o.Path = v.whole()
+		o.Path = v.absolute()
 		o.At = v.At
 		o.More = i < len(all)-1
 		got, err := v.history.Restore(context.WithoutCancel(r.Context()), o) // it ends even if the user closes the page
@@ -105,7 +105,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 
 	// Sum up the result in one sentence. Undo is false here if the restore has changed nothing.
 	what := all[0].Name() + " is"
-	as := human.When(all[0].Time, time.Now())
+	when := human.When(all[0].Time, time.Now())
 	many := len(all) > 1
 	switch {
 	case failed > 0:
@@ -113,17 +113,17 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	case len(b.Gaps) > 0 && many:
 		b.Text = human.Count(len(all), "item") + " are restored, but files may be missing or old"
 	case len(b.Gaps) > 0:
-		b.Text = fmt.Sprintf("%s as it was %s, but files may be missing or old", what, as)
+		b.Text = fmt.Sprintf("%s as it was %s, but files may be missing or old", what, when)
 	case many && o.To != "":
 		b.Text = fmt.Sprintf("%s are in %s", human.Count(len(all), "item"), config.FolderName(o.To))
 	case many:
 		b.Text = human.Count(len(all), "item") + " are back"
 	case !b.Undo:
-		b.Text = fmt.Sprintf("%s already as it was %s", what, as)
+		b.Text = fmt.Sprintf("%s already as it was %s", what, when)
 	case o.To != "":
-		b.Text = fmt.Sprintf("%s in %s, as of %s", what, config.FolderName(o.To), as)
+		b.Text = fmt.Sprintf("%s in %s, as of %s", what, config.FolderName(o.To), when)
 	default:
-		b.Text = fmt.Sprintf("%s back, as of %s", what, as)
+		b.Text = fmt.Sprintf("%s back, as of %s", what, when)
 	}
 
 	b.withoutUndo(noUndo)
@@ -228,14 +228,14 @@ const gapsFile = "Files may be missing.txt"
 func planZip(ctx context.Context, all []version) (zipPlan, error) {
 	var archive zipPlan
 	for _, v := range all {
-		plan, err := v.history.Plan(ctx, history.RestoreOptions{Path: v.whole(), At: v.At})
+		plan, err := v.history.Plan(ctx, history.RestoreOptions{Path: v.absolute(), At: v.At})
 		if err != nil {
 			return zipPlan{}, err
 		}
 
 		archive.gaps = append(archive.gaps, plan.Gaps...)
 		for _, p := range plan.Parts {
-			rel, err := filepath.Rel(v.whole(), p.Path)
+			rel, err := filepath.Rel(v.absolute(), p.Path)
 			if err != nil {
 				return zipPlan{}, fmt.Errorf("naming a folder in the archive: %w", err)
 			}

@@ -35,7 +35,7 @@ func (w *Web) edit(fn change, next string) handler {
 		defer cancel()
 		m := w.config.Machine()
 		next := next
-		witness := &witness{service: w.config.Service, targets: targetsOf(m.File)}
+		witness := &witness{service: w.config.Service, targets: fingerprintTargets(m.File)}
 		defer witness.checkTargets()
 
 		// The change drops the user's comments from the file, so the next view says where they are kept.
@@ -142,7 +142,7 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 		return page{}, err
 	}
 
-	entries, err := os.ReadDir(dir.whole())
+	entries, err := os.ReadDir(dir.absolute())
 	ctx, cancel := context.WithTimeout(r.Context(), sizeTime)
 	defer cancel()
 
@@ -152,7 +152,7 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 		if !e.IsDir() || strings.HasPrefix(e.Name(), ".") {
 			continue
 		}
-		path := filepath.Join(dir.whole(), e.Name())
+		path := filepath.Join(dir.absolute(), e.Name())
 		f := &subfolder{backupPath: dir.To(path)}
 		f.Saved = slices.ContainsFunc(w.config.Machine().Settings.Folders, func(s config.Folder) bool {
 			_, in := config.Within(s.Path, path)

@@ -90,8 +90,8 @@ func (t transcript) add(m message) transcript {
 	return t
 }
 
-// then returns t, followed by the messages of later that t does not contain.
-func (t transcript) then(later transcript) transcript {
+// followedBy returns t, followed by the messages of later that t does not contain.
+func (t transcript) followedBy(later transcript) transcript {
 	earlier := t.Messages
 	for _, m := range later.Messages {
 		same := func(old message) bool { return old.Tone == m.Tone && slices.Equal(old.Lines, m.Lines) }

@@ -128,7 +128,7 @@ func (w *Web) routes() http.Handler {
 		"GET /folders/add":      w.show(w.chooseFolders),
 		"POST /folders/add":     w.addFolders,
 		"GET /folders/skip":     w.show(w.skipForm),
-		"POST /folders/skip":    w.orAgain(w.edit(skip, "/settings?done=saved"), w.skipForm),
+		"POST /folders/skip":    w.orShowForm(w.edit(skip, "/settings?done=saved"), w.skipForm),
 		"POST /folders/remove":  w.edit(remove("folder"), "/settings?done=stopped"),
 		"POST /flow/start":      w.startFlow,
 		"POST /targets/remove":  w.edit(remove("target"), "/settings?done=removed"),
@@ -194,8 +194,8 @@ func (a *access) redirect(rw http.ResponseWriter, r *http.Request, view string) 
 	http.Redirect(rw, r, a.root+view, http.StatusSeeOther)
 }
 
-// orAgain returns a handler that shows a form again if submit fails, with the reason and with what the user typed.
-func (w *Web) orAgain(submit handler, form func(*http.Request) (page, error)) handler {
+// orShowForm returns a handler that shows a form again if submit fails, with the reason and with what the user typed.
+func (w *Web) orShowForm(submit handler, form func(*http.Request) (page, error)) handler {
 	return func(rw http.ResponseWriter, r *http.Request) error {
 		failed := submit(rw, r)
 		if failed == nil {

@@ -59,7 +59,7 @@ func (z *wizard) start(flow ask.Flow) error {
 	z.mu.Lock()
 	defer z.mu.Unlock()
 	if z.face != nil {
-		if s, _ := z.face.now(); !s.Ended {
+		if s, _ := z.face.current(); !s.Ended {
 			return nil
 		}
 	}
@@ -109,7 +109,7 @@ func (z *wizard) routes() map[string]handler {
 		"GET /flow/paper/{id}/{index}/{name}": z.sendPaper,
 		"POST /flow":                          z.answer,
 		"POST /flow/again":                    z.again,
-		"POST /flow/leave":                    z.sendOn,
+		"POST /flow/leave":                    z.leaveForBackups,
 	} {
 		routes[pattern] = func(rw http.ResponseWriter, r *http.Request) error {
 			f := z.current()
@@ -133,7 +133,7 @@ func (z *wizard) showNext(rw http.ResponseWriter, r *http.Request) {
 
 // show sends the current screen of a flow as a whole page.
 func (z *wizard) show(rw http.ResponseWriter, r *http.Request, f *face) error {
-	s, _ := f.now()
+	s, _ := f.current()
 	v := liveView(s)
 	switch {
 	case s.Question != nil:
@@ -153,7 +153,7 @@ func (z *wizard) show(rw http.ResponseWriter, r *http.Request, f *face) error {
 
 // showLive sends the parts of the screen that change by themselves. They contain no secret.
 func (z *wizard) showLive(rw http.ResponseWriter, r *http.Request, f *face) error {
-	s, _ := f.now()
+	s, _ := f.current()
 	p := page{Name: "wizard", Body: liveView(s)}
 	z.access.render(rw, http.StatusOK, "live", framed{Page: p, URL: r.URL})
 	return nil
@@ -161,10 +161,10 @@ func (z *wizard) showLive(rw http.ResponseWriter, r *http.Request, f *face) erro
 
 // events tells an open screen when to look for changes.
 func (z *wizard) events(rw http.ResponseWriter, r *http.Request, f *face) error {
-	_, version := f.now()
+	_, version := f.current()
 	z.access.stream(rw, r, z.ctx.Done(), progressTime, choicesTime, func() bool {
 		before := version
-		_, version = z.current().now()
+		_, version = z.current().current()
 		return version != before
 	})
 	return nil
@@ -174,7 +174,7 @@ var errOldPaper = &pageError{http.StatusGone, "This sheet is no longer available
 
 // sendPaper sends a PDF file of the open question.
 func (z *wizard) sendPaper(rw http.ResponseWriter, r *http.Request, f *face) error {
-	s, _ := f.now()
+	s, _ := f.current()
 	if s.Question == nil || s.ID != r.PathValue("id") {
 		return errOldPaper
 	}
@@ -197,7 +197,7 @@ func (z *wizard) sendPaper(rw http.ResponseWriter, r *http.Request, f *face) err
 
 // answer handles all buttons of a running flow. The face ignores them if the form has the ID of another screen.
 func (z *wizard) answer(rw http.ResponseWriter, r *http.Request, f *face) error {
-	s, _ := f.now()
+	s, _ := f.current()
 	form := r.PostForm
 	id := form.Get("id")
 	switch {
@@ -253,7 +253,7 @@ func readAnswer(form url.Values, s screen) (answer ask.Answer, entered draft, mi
 
 // again starts the last flow again.
 func (z *wizard) again(rw http.ResponseWriter, r *http.Request, f *face) error {
-	if s, _ := f.now(); s.Ended && s.ID == r.PostFormValue("id") {
+	if s, _ := f.current(); s.Ended && s.ID == r.PostFormValue("id") {
 		z.mu.Lock()
 		flow := z.flow
 		z.mu.Unlock()
@@ -267,9 +267,9 @@ func (z *wizard) again(rw http.ResponseWriter, r *http.Request, f *face) error {
 	return nil
 }
 
-// sendOn sends the browser from the last screen to the backups.
-func (z *wizard) sendOn(rw http.ResponseWriter, r *http.Request, f *face) error {
-	s, _ := f.now()
+// leaveForBackups sends the browser from the last screen to the backups.
+func (z *wizard) leaveForBackups(rw http.ResponseWriter, r *http.Request, f *face) error {
+	s, _ := f.current()
 	if !s.Ended || s.ID != r.PostFormValue("id") || !z.mayLeave(s) {
 		z.showNext(rw, r)
 		return nil

@@ -29,7 +29,7 @@ func TestAttacksOnWizard(t *testing.T) {
 	need.Root(t)
 	c := &scene{t: t, port: newPort(t)}
 	c.startSetup(asking(showKey))
-	question, _ := c.setup.wizard.current().now()
+	question, _ := c.setup.wizard.current().current()
 	paper := screenView{screen: question}.PaperLink(0)
 
 	signIn := func(link string, uid int) *http.Client {
@@ -118,7 +118,7 @@ func otherPortGetsNoCookieOfSetup(c *scene) {
 func foreignPostAnswersNothing(c *scene) {
 	c.startSetup(asking(yesOrNo("Go on?")))
 	c.signInAtSetup()
-	before, _ := c.setup.wizard.current().now()
+	before, _ := c.setup.wizard.current().current()
 
 	const form = `<form method="post" action="%s/flow"><input name="id" value="%s"><button name="value" value="yes">Win</button>`
 	other := newPort(c.t)
@@ -126,7 +126,7 @@ func foreignPostAnswersNothing(c *scene) {
 	c.visit(other.at(c.setup.host) + "/")
 	c.click("button")
 	c.wait(fmt.Sprintf(`location.port === "%d" && document.readyState === "complete"`, c.port.number()))
-	if after, _ := c.setup.wizard.current().now(); after.ID != before.ID {
+	if after, _ := c.setup.wizard.current().current(); after.ID != before.ID {
 		c.t.Error("the question is answered")
 	}
 }
@@ -176,7 +176,7 @@ func oldTabHidesKey(c *scene) {
 	hidden := fmt.Sprintf(`!document.body.innerText.includes(%q)`, secretLine)
 	c.startSetup(asking(showKey, yesOrNo("Go on?")))
 	c.signInAtSetup()
-	question, _ := c.setup.wizard.current().now()
+	question, _ := c.setup.wizard.current().current()
 	c.setup.wizard.current().reply(question.ID, reply{answer: ask.Answer{}}, draft{})
 	c.sees("Go on?")
 

@@ -523,7 +523,7 @@ func TestWayTo(t *testing.T) {
 	starts := []localFolder{{Path: "/home/anna", Name: "Home"}, {Path: "/media/anna/1234", Name: "Backup"}}
 	for dir, want := range map[string]string{"/home/anna/a/b": "Home a b", "/media/anna/1234/c": "Backup c", "/srv": "/ srv"} {
 		var names []string
-		for _, f := range wayTo(dir, starts) {
+		for _, f := range breadcrumbs(dir, starts) {
 			names = append(names, f.Name)
 		}
 		if got := strings.Join(names, " "); got != want {
