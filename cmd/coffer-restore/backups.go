@@ -131,8 +131,8 @@ func presentFolders(repo *backup.Repo, all []*snapshot.Snapshot) []savedFolder {
 	return list
 }
 
-// hiddenBySuccessor reports whether a later machine saves a folder around that of b instead. No loss shows whether the
-// files of b have ever reached this machine, so b stays under the name of its own machine.
+// hiddenBySuccessor reports whether a later machine backs up a parent of b's folder, and no longer that folder itself.
+// It is unknown whether the files of b have ever reached that machine, so b stays under the name of its own machine.
 func hiddenBySuccessor(b choose.Backup, folders []choose.Backup) bool {
 	return slices.ContainsFunc(folders, func(outer choose.Backup) bool {
 		return !b.Continues(outer.Snapshot) && choose.Within(outer.Covers(), b.Covers()) && !outer.Lists(b.Source)
@@ -208,7 +208,7 @@ func numberCollidingMachines(list []savedFolder) {
 	for i := range list {
 		s := &list[i]
 
-		// The result is one name in a path, whatever was forged.
+		// The name becomes a folder. A forged name must not lead elsewhere with "/" or "..".
 		host := cmp.Or(strings.Trim(strings.ReplaceAll(s.machine, "/", "_"), "."), "_")
 		s.machine = host
 		for n := 2; slices.ContainsFunc(list[:i], s.collides); n++ {

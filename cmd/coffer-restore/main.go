@@ -237,6 +237,7 @@ func sayFailed(result report.Report) {
 func restoreLost(ctx context.Context, all []lostFiles, to string) (failed int, err error) {
 	for _, l := range all {
 		dir := l.of.below(filepath.Join(to, "Lost files"))
+		// Along are the entries that went with the lost files, such as links and empty files.
 		for _, part := range loss.Select(slices.Concat(l.found.Lost, l.found.Along), nil) {
 			s := part.In.Snapshot
 			result, err := l.repos[s].Restore(ctx, s, restore.Options{To: dir, Skip: part.Skip, Merge: true})

@@ -46,7 +46,9 @@ const (
 // A disk is "closed" if its backups belong to another user. askDisk then offers to change their owner. For a typed
 // bucket, it asks for the access key.
 func (a *app) askDisk(ctx context.Context, f *recoverFlags, got *diskAnswer) error {
-	if f.foundTarget != nil || f.target != "" || f.password.card != "" || f.paperKey != "" || !a.interactive() {
+	targetIsNamed := f.foundTarget != nil || f.target != ""
+	keyIsNamed := f.password.card != "" || f.paperKey != ""
+	if targetIsNamed || keyIsNamed || !a.interactive() {
 		return nil
 	}
 	found, closed, err := setup.FindOnDisks()
@@ -99,7 +101,8 @@ func (a *app) askDisk(ctx context.Context, f *recoverFlags, got *diskAnswer) err
 	return nil
 }
 
-// typedAtDisks accepts a path, an address, or the beginning of a key instead of a disk. A card has no slash.
+// typedAtDisks accepts a path, an address, or the beginning of a key instead of a disk. A slash means a path or an
+// address, because a key or a card has none.
 func typedAtDisks(line string) (value string, ok bool) {
 	if strings.ContainsAny(line, `/\`) || strings.HasPrefix(line, "rclone:") {
 		return typedPrefix + line, true

@@ -183,6 +183,7 @@ func (a *app) readContainerSettings() (c containerSettings, err error) {
 		err := usagef("the container needs %s and %s", targetsVariable, bucketVariable)
 		return c, hint(err, "All variables: docker run --rm coffer coffer container --help")
 	}
+	// With empty settings, hasBucketKey checks only the name.
 	if _, err := hasBucketKey(new(config.S3), c.bucket); err != nil {
 		return c, fmt.Errorf("%s: %w", bucketVariable, err)
 	}
@@ -264,7 +265,7 @@ func (a *app) applyContainerSettings(ctx context.Context, c containerSettings) (
 		}
 	}
 
-	// The variables are the recovery sheet of a container.
+	// The variables have the key and the targets, so they count as the recovery sheet of a container.
 	if err := sheet.RecordKey(m.Settings.StateDir, sheet.KeyPage(c.key, m.Settings.Targets)); err != nil {
 		return nil, err
 	}
@@ -279,7 +280,8 @@ func (a *app) applyContainerSettings(ctx context.Context, c containerSettings) (
 	if err := a.followMoves(ctx, m); err != nil {
 		return nil, err
 	}
-	return m, a.claimEndpoint(ctx, m, true)
+	const takeOver = true
+	return m, a.claimEndpoint(ctx, m, takeOver)
 }
 
 // containerTarget makes the settings of a target, and saves the access key of a bucket.
@@ -402,7 +404,7 @@ func (a *app) setUpContainer(ctx context.Context, c containerSettings) error {
 func (a *app) recoverContainer(
 	ctx context.Context, c containerSettings, targets []config.Target, empty []string,
 ) error {
-	// Backups name targets, so the names of the locations need only differ.
+	// The final names of the targets come from the settings in the backup. Until then, the names need only differ.
 	for i := range targets {
 		targets[i].Name = fmt.Sprintf("%s %d", targets[i].Name, i+1)
 	}

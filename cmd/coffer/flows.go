@@ -70,7 +70,8 @@ func (a *app) keyPrintFlow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return a.keyPrint(ctx, m, "", false)
+	const output, show = "", false
+	return a.keyPrint(ctx, m, output, show)
 }
 
 func (a *app) keyTryFlow(ctx context.Context) error {

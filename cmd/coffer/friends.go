@@ -24,7 +24,9 @@ import (
 )
 
 func (a *app) friendsCommand() *cobra.Command {
-	show := a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.showFriends(ctx, m, true) })
+	show := a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		return a.showFriends(ctx, m, withTable)
+	})
 	cmd := &cobra.Command{
 		Use:   "friends",
 		Short: "Show or change who protects your password",
@@ -107,6 +109,12 @@ type friendShown struct {
 	Answers bool   `json:"answers"`
 }
 
+// The values of the argument table of [app.showFriends] and [app.printVaultReport].
+const (
+	withTable    = true
+	withoutTable = false
+)
+
 // showFriends checks the vault, and prints what the user should know. With table, it also lists the friends.
 func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) error {
 	r, found := checkup.Vault(ctx, m, 0)
@@ -124,7 +132,9 @@ func (a *app) printVaultReport(r *client.Report, found []machine.Finding, table 
 	}
 
 	a.printVaultFindings(found)
-	out, t := friendsShown{Findings: append([]machine.Finding{}, found...)}, a.table()
+	out := friendsShown{Findings: append([]machine.Finding{}, found...)}
+	// The table prints nothing until Flush.
+	t := a.table()
 	if r.Candidacy != nil {
 		out.Code = r.Candidacy.Code.String()
 	}
@@ -213,7 +223,7 @@ func (a *app) join(ctx context.Context, m *machine.Machine, f *passwordFlags) (e
 			return err
 		}
 	}
-	if err := a.showFriends(ctx, m, false); err != nil || f.file != "" {
+	if err := a.showFriends(ctx, m, withoutTable); err != nil || f.file != "" {
 		return err
 	}
 	return a.offerSheet(ctx, staleBefore)
@@ -295,7 +305,8 @@ func (a *app) useLine(ctx context.Context, v *client.Client, text string, newVau
 		}
 	}
 
-	if j.Own && (!j.IsMember || len(j.Friends) > 1) {
+	vaultHasOthers := !j.IsMember || len(j.Friends) > 1
+	if j.Own && vaultHasOthers {
 		a.printText("○ Your friends must reach this server. In your router, forward TCP port %s to it.", linePort(line))
 	}
 	return j, nil
@@ -396,7 +407,7 @@ func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string
 		a.printText("○ The cards on paper lack the new servers. Print yours again, and tell your friends: " +
 			"coffer password --card")
 	}
-	if err := a.printVaultReport(after, found, false); err != nil {
+	if err := a.printVaultReport(after, found, withoutTable); err != nil {
 		return err
 	}
 	return a.offerSheet(ctx, staleBefore)
@@ -408,7 +419,8 @@ func candidateName(r *client.Report, name string) (string, error) {
 	if !r.IsMember {
 		return "", client.ErrNoVote
 	}
-	if !slices.ContainsFunc(r.Friends, func(f client.Friend) bool { return f.Silent.IsZero() }) {
+	answers := func(f client.Friend) bool { return f.Silent.IsZero() }
+	if !slices.ContainsFunc(r.Friends, answers) {
 		silent := &client.Unreachable{Needed: 1, Effect: "Nothing has changed."}
 		for _, f := range r.Friends {
 			silent.Missing = append(silent.Missing, f.Name)
@@ -492,7 +504,7 @@ func (a *app) removeFriend(ctx context.Context, m *machine.Machine, name string)
 	default:
 		a.done("%s is removed.", name)
 	}
-	if err := a.showFriends(ctx, m, false); err != nil {
+	if err := a.showFriends(ctx, m, withoutTable); err != nil {
 		return err
 	}
 	return a.offerSheet(ctx, staleBefore)

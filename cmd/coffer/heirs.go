@@ -458,10 +458,13 @@ func (a *app) heirsTry(ctx context.Context, m *machine.Machine, args []string) e
 	return err
 }
 
-// heirsRemove makes the targets refuse all sheets. A method without a kit records the removal.
+// heirsRemove makes the targets refuse all sheets. The kit is the file with which two sheets open the key, so a method
+// without a kit records the removal.
 func (a *app) heirsRemove(ctx context.Context, m *machine.Machine, _ []string) error {
 	// Skip this only if an earlier run has recorded the removal, and has cleared the names.
-	if p := m.Ring.Profile(); p.Heirs().Kit != nil || !p.Has(keyring.MethodHeirs) || len(m.Settings.Heirs.People) > 0 {
+	profile := m.Ring.Profile()
+	removalRecorded := profile.Has(keyring.MethodHeirs) && profile.Heirs().Kit == nil
+	if !removalRecorded || len(m.Settings.Heirs.People) > 0 {
 		if err := m.SetHeirs(ctx, config.Heirs{}, keyring.Method{Kind: keyring.MethodHeirs, Since: now()}); err != nil {
 			return err
 		}

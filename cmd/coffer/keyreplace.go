@@ -177,7 +177,7 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 	return errors.Join(incomplete, a.storeCardOrRecovery(ctx, &f.password, m), a.noteOldVote(m))
 }
 
-// noteOldVote tells a friend of a vault that the new key does not have his vote yet.
+// noteOldVote tells the user if the vote among the friends of the vault still belongs to the old key.
 func (a *app) noteOldVote(m *machine.Machine) error {
 	votes, err := m.VaultClient().OldKeyVotes()
 	if errors.Is(err, client.ErrNoVault) {
@@ -282,7 +282,7 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 		return err
 	}
 
-	// The ring's profile describes its newest key. So this key has not replaced the machine's own.
+	// The ring's profile describes its newest key. If that is not the entered key, the machine has kept its own.
 	if !m.Ring.Profile().Describes(key) {
 		a.done("This machine can also read the backups%s. It keeps its own key.\n"+
 			"  To give both machines the same key: coffer key replace, and then coffer recover on the other one.",

@@ -79,7 +79,7 @@ type command func(ctx context.Context, m *machine.Machine, args []string) error
 // on returns a function that opens this machine and calls do.
 func (a *app) on(do command) func(*cobra.Command, []string) error { return runWithMachine(a.open, do) }
 
-// onToWrite runs commands that change a target.
+// onToWrite is like [app.on] for commands that change a target. See [app.openToWrite].
 func (a *app) onToWrite(do command) func(*cobra.Command, []string) error {
 	return runWithMachine(a.openToWrite, do)
 }
@@ -157,7 +157,7 @@ func (a *app) history(ctx context.Context, m *machine.Machine, f *fromFlags) (*h
 		m.Settings.CacheDir = ""
 	}
 	if m.Visit != nil {
-		// A visit has no cache that could replace a slow target.
+		// A machine that only visits the backups, without being set up, has no cache that could replace a slow target.
 		f.Wait = 0
 	}
 	h, err := history.Open(ctx, m, f.From)

@@ -115,7 +115,7 @@ func (a *app) passwordFlow(ctx context.Context) error {
 		case chosen == "change":
 			return a.setPassword(ctx, m, new(passwordFlags))
 		case chosen == "card":
-			return a.giveCard(ctx, m, false)
+			return a.giveCard(ctx, m, sameCard)
 		}
 
 		sure, err := a.sure(ctx, "Make a new card?\n"+
@@ -127,7 +127,7 @@ func (a *app) passwordFlow(ctx context.Context) error {
 			return ask.ErrBack
 		}
 		ask.Settle(ctx)
-		return a.giveCard(ctx, m, true)
+		return a.giveCard(ctx, m, renewCard)
 	}})
 }
 
@@ -142,7 +142,7 @@ func (a *app) setPassword(ctx context.Context, m *machine.Machine, f *passwordFl
 	if err := a.newPasswordFor(ctx, m, f); err != nil {
 		return err
 	}
-	return a.answer(passwordSet{true, f.registration.Card.String(), f.registration.Missing})
+	return a.answer(passwordSet{OK: true, Card: f.registration.Card.String(), Missing: f.registration.Missing})
 }
 
 // newPasswordFor protects the key of a machine that is set up with a new password. It tells the targets, stores the
@@ -206,7 +206,8 @@ func (a *app) protectWithPassword(
 
 	ask.Settle(ctx)
 	a.working("Protecting your key with the password")
-	f.registration, err = v.Register(ctx, password, false)
+	const needSpareServer, acceptNoSpareServer = false, true
+	f.registration, err = v.Register(ctx, password, needSpareServer)
 
 	// If enough servers answer, but none to spare, the user may accept this risk.
 	var missing *client.Unreachable
@@ -216,7 +217,7 @@ func (a *app) protectWithPassword(
 		if e != nil || !yes {
 			return way, errors.Join(err, e)
 		}
-		f.registration, err = v.Register(ctx, password, true)
+		f.registration, err = v.Register(ctx, password, acceptNoSpareServer)
 	}
 	if errors.As(err, &missing) {
 		err = hint(err, "Try later. "+checkup.SeeFriends)
@@ -251,7 +252,7 @@ func (a *app) storeCardOrRecovery(ctx context.Context, f *passwordFlags, m *mach
 	if err := f.recovery.Save(m.VaultClient()); err != nil || !f.recovered.Strangers {
 		return err
 	}
-	card, err := m.Card(ctx, true)
+	card, err := m.Card(ctx, renewCard)
 	if err != nil {
 		return hint(fmt.Errorf("replacing your card: %w", err), "coffer password --new-card")
 	}
@@ -285,7 +286,7 @@ func (a *app) showCard(ctx context.Context, f *passwordFlags, m *machine.Machine
 	return err
 }
 
-// printNewCard prints the card that this run has made as a line. It is not for the page.
+// printNewCard prints the card that this run has made as a line. Only commands use it, never the page in the browser.
 func (a *app) printNewCard(f *passwordFlags, settings *config.User) {
 	if f.registration == nil {
 		a.done("Because of those tries, you have a new card. The old one no longer works:")
@@ -306,6 +307,12 @@ func (a *app) printNewCard(f *passwordFlags, settings *config.User) {
 	}
 }
 
+// The values of the argument renew of the functions that get the card.
+const (
+	sameCard  = false
+	renewCard = true
+)
+
 // fetchCard asks the vault for the card. With renew, it makes a new card.
 func (a *app) fetchCard(ctx context.Context, m *machine.Machine, renew bool) (client.Card, error) {
 	a.working("Asking the servers for your card")
@@ -323,7 +330,8 @@ func (a *app) fetchCard(ctx context.Context, m *machine.Machine, renew bool) (cl
 	return card, err
 }
 
-// printCard prints the card as a line, and records it. With renew, it makes a new card. It is not for the page.
+// printCard prints the card as a line, and records it. With renew, it makes a new card. Only commands use it, never the
+// page in the browser.
 func (a *app) printCard(ctx context.Context, m *machine.Machine, renew bool) error {
 	card, err := a.fetchCard(ctx, m, renew)
 	if err != nil {

@@ -281,6 +281,9 @@ func checkS3Settings(next *config.User) error {
 	return wrongArgument(err)
 }
 
+// askOnly makes [machine.Target.UseEndpoint] report the endpoint of another machine, and not stop it.
+const askOnly = false
+
 // claimEndpoint makes sure that no other machine's endpoint uses the same target. If one does, it asks the user unless
 // takeOver is set. Then it takes the objects over, which stops the other endpoint.
 func (a *app) claimEndpoint(ctx context.Context, m *machine.Machine, takeOver bool) error {
@@ -292,9 +295,9 @@ func (a *app) claimEndpoint(ctx context.Context, m *machine.Machine, takeOver bo
 
 	soon, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
-	err = t.UseEndpoint(soon, false)
+	err = t.UseEndpoint(soon, askOnly)
 
-	// Anyone who can write to the target can cause this.
+	// Anyone who can write to the target can make the endpoint choose an older key, so the user must know.
 	if t.EndpointHasOldKey() {
 		a.note("! The S3 endpoint at %q has an older key, which also opens its new objects.", t.Name)
 		a.note("  If it has no bucket, it gets the new key by itself. Otherwise: coffer s3 move")
@@ -321,7 +324,7 @@ func (a *app) claimEndpoint(ctx context.Context, m *machine.Machine, takeOver bo
 		return err
 	}
 	a.note("The endpoint waits 20 seconds for the other one to stop.")
-	return t.UseEndpoint(ctx, true)
+	return t.UseEndpoint(ctx, takeOver)
 }
 
 // checkObjects lets the service check the objects of the S3 endpoint, because only the service can open their index.

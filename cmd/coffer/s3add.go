@@ -97,7 +97,8 @@ func (a *app) addBucket(ctx context.Context, m *machine.Machine, name string) (*
 		return nil, fmt.Errorf("creating the bucket %q: %w", name, err)
 	}
 
-	if err := a.prepareEndpoint(ctx, m, "", false); err != nil {
+	const listen, takeOver = "", false
+	if err := a.prepareEndpoint(ctx, m, listen, takeOver); err != nil {
 		return nil, err
 	}
 	if !hasKey {

@@ -146,7 +146,7 @@ func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
 		}
 
 		// The next steps report other errors.
-		if err := t.UseEndpoint(ctx, false); !errors.Is(err, machine.ErrMoved) {
+		if err := t.UseEndpoint(ctx, askOnly); !errors.Is(err, machine.ErrMoved) {
 			return nil
 		}
 		next, err := t.FollowMove(ctx)
@@ -160,8 +160,8 @@ func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
 
 // giveUpMoves forgets the plan to move the objects at t, and says what moves have left at the targets.
 //
-// It deletes nothing. After a takeover, the index knows only the files that t lists. So if t has lost some, or is an
-// old copy, it seems to be sound although the move has left the only copies.
+// It deletes nothing, because these leftovers may be the only copies of some objects. After a takeover, the index knows
+// only the files that t lists, so coffer cannot tell whether t has lost objects.
 func (a *app) giveUpMoves(ctx context.Context, t *machine.Target) error {
 	if err := t.Update(func(s *machine.State) { s.MoveTo = machine.ObjectLocation{} }); err != nil {
 		return err

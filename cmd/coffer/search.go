@@ -267,7 +267,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 
 	d := &getkey.Dialog{Typed: onDisk.typed}
 
-	// targetIsClear means that the target is clear. Otherwise, the dialog gets the result of lookAtAll.
+	// Unless the target is clear, the dialog gets the public files of all targets.
 	onlyDisk := len(targets) == 1 && f.password.card == "" && !onDisk.elsewhere
 	targetIsClear := f.target != "" || named != nil || onlyDisk
 	var first config.Target
@@ -292,7 +292,7 @@ func (a *app) findBackups(ctx context.Context, f *recoverFlags, onDisk diskAnswe
 	}
 	targets = slices.Concat(targets, found.fromVault)
 
-	// A wrong key must fail before the next question. But the right password is not in vain if only the disk is wrong.
+	// Test the keys now, so that a wrong key fails before the next question.
 	a.working("Looking for your backups")
 	if targetIsClear {
 		_, err = a.lookAtNamed(ctx, first, found.keys...)

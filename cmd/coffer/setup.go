@@ -423,7 +423,8 @@ func (a *app) chooseWayIn(
 		if err != nil || chosen != invited.Value {
 			return []keyring.Method{paperWay}, err
 		}
-		if f.password.joined, err = a.askLine(ctx, keyring.Vault(settings.StateDir, key), true); err != nil {
+		f.password.joined, err = a.askLine(ctx, keyring.Vault(settings.StateDir, key), f.password.newVault)
+		if err != nil {
 			return nil, err
 		}
 		byPassword = true

@@ -319,7 +319,7 @@ func (a *app) giveCardPage(
 func (a *app) renewCardPage(
 	ctx context.Context, m *machine.Machine, reason sheet.Reason, other ...ask.Choice,
 ) (chosen string, err error) {
-	card, err := a.fetchCard(ctx, m, false)
+	card, err := a.fetchCard(ctx, m, sameCard)
 	if err != nil {
 		return "", err
 	}
@@ -394,7 +394,7 @@ func (a *app) renewPage(ctx context.Context, m *machine.Machine, chosen string) 
 }
 
 // offerSheet offers each page that this flow has made stale. before is the result of [sheet.Check] at its beginning.
-// Without a user, only the status says it.
+// If nobody can answer, it does nothing, and the status reports the stale pages.
 func (a *app) offerSheet(ctx context.Context, before sheet.Reasons) error {
 	if !a.interactive() {
 		return nil

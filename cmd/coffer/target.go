@@ -79,11 +79,13 @@ func (a *app) targetAddFlow(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return a.targetAdd(ctx, m, "", "", false, false)
+	const location, name = "", ""
+	const withHistory, programs = false, false
+	return a.targetAdd(ctx, m, location, name, withHistory, programs)
 }
 
-// targetAdd adds the target at location, or asks for one. name may be empty. withHistory copies the existing
-// backups there, and with programs the restore programs. Then it offers a recovery sheet that names the new target.
+// targetAdd adds the target at location, or asks for one. name may be empty. withHistory copies the existing backups
+// there, and programs copies the restore programs. Then it offers a recovery sheet that names the new target.
 func (a *app) targetAdd(
 	ctx context.Context, m *machine.Machine, location, name string, withHistory, programs bool,
 ) error {
@@ -182,8 +184,8 @@ func (a *app) targetEditFlow(ctx context.Context) error {
 	return a.targetEdit(ctx, m, nil)
 }
 
-// targetEdit saves a new access key for a bucket. Only with the bucket's name, the key may come from the environment,
-// because a flow in the service must not use the keys of the service.
+// targetEdit saves a new access key for a bucket. The key may come from the environment only if args names the bucket.
+// The page passes no name, so it never saves a key from the environment of the service.
 func (a *app) targetEdit(ctx context.Context, m *machine.Machine, args []string) error {
 	var edited config.Target
 	keep := func(t config.Target) error {

@@ -310,8 +310,8 @@ func (a *app) testKeys(ctx context.Context, t *config.Target, access, secret str
 	return nil
 }
 
-// prepareNewTarget warns if a new target has less than need bytes free. With programs, or after a dialogue, it copies
-// the restore programs there, if any computer can read its disk.
+// prepareNewTarget warns if a new target has less than need bytes free. It also copies the restore programs to a disk
+// that every computer can read. In a script, it does so only if programs is set.
 func (a *app) prepareNewTarget(ctx context.Context, t *machine.Target, need int64, programs bool) {
 	// This is no error, because compression may be enough.
 	if free, err := t.Backend().Free(ctx); err == nil && free < need {

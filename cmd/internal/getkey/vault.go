@@ -144,8 +144,8 @@ func (d *Dialog) try(ctx context.Context, password string) ([]seal.Key, error) {
 	return keyring.Recovered(got), nil
 }
 
-// tryAndWait tries d.Password. If the vault allows the next try only later, it waits and repeats the guess. A new start
-// would make a new guess, and a hostile server can have both counted.
+// tryAndWait tries d.Password. If the vault allows the next try only later, it waits and repeats the guess. Restarting
+// the program instead would sign a second guess, and a hostile server could make both count.
 func (d *Dialog) tryAndWait(ctx context.Context) ([]seal.Key, error) {
 	left := d.Recovery.Left()
 	for waits := 0; ; waits++ {
