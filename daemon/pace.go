@@ -85,7 +85,8 @@ type pace struct {
 // rested returns when the path stops being busy, unless it changes again.
 func (p pace) rested() time.Time { return p.last.Add(restFactor * p.firstWait) }
 
-// busy reports whether the path keeps changing. One backup proves nothing, because it may have met a running copy.
+// busy reports whether the path keeps changing. This needs two backups, because a file that is being copied also
+// changes again after one backup.
 func (p pace) busy() bool { return p.doublings > 1 }
 
 // changes are the changes that a job has not saved yet.
@@ -168,8 +169,9 @@ func (c *changes) addRiders(paths []string) {
 	}
 }
 
-// withoutStillWaiting returns the paths that a backup has saved for good. It drops the paths that have waited since
-// before the backup began. Otherwise, two targets would pass a busy file back and forth as a rider.
+// withoutStillWaiting returns paths without those whose changes have been waiting since before a backup began.
+// [job.shareFindings] passes the result to the other targets. Without this filter, two targets would pass a busy file
+// back and forth.
 func (c *changes) withoutStillWaiting(paths []string, began time.Time) []string {
 	waited := func(path string) bool {
 		p, waits := c.waiting[filepath.FromSlash(path)]

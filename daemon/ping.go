@@ -15,7 +15,7 @@ func (d *Daemon) pingMonitors(st *Status, pinged map[string]ping) {
 		own := st.forFolder(f)
 		next := ping{level: Verdict(own).Level(), saved: f.Saved}
 
-		// The fastest target must not speak for another one that is about to fail.
+		// Report success only after all backups have ended, because a slower target may still fail.
 		undecided := next.level == Pending || (next.level == Good && own.backsUp())
 		if undecided || next == pinged[f.Name] {
 			continue

@@ -20,6 +20,7 @@ import (
 // Problem is something that needs the user's attention.
 type Problem = notify.Problem
 
+// A grace is how long a fault may last before the user is told of it.
 const (
 	problemCheck = time.Minute
 
@@ -47,7 +48,7 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 	// add gives a problem an ID that includes its folder or target, and sorts it by its importance.
 	add := func(p Problem) {
 		p.ID = cmp.Or(p.ID, p.Kind)
-		if p.Folder+p.Target != "" {
+		if p.Folder != "" || p.Target != "" {
 			p.ID += ":" + p.Folder + p.Target
 		}
 		switch {
@@ -146,7 +147,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 			limit = awayGraceIfSaved
 		}
 
-		// The ID is not "late", because the next backup after this time is not late.
+		// The absence has its own ID. Otherwise, its duration would count for the problem "late" when the disk returns.
 		p.ID = "away"
 		p.After = limit
 		p.Text = fmt.Sprintf("%q has not been plugged in since %s.", t.Name, human.When(t.Seen, now))

@@ -57,7 +57,7 @@ type FolderStatus struct {
 	inUse      int // those of the unreadable files that other programs have locked
 	busy       report.Busy
 	settings   config.Folder
-	afterError string // why this command failed
+	afterError string // why the command after the last backup failed
 }
 
 // WatchStatus says how well a folder is watched. All folders are also scanned regularly.
@@ -322,7 +322,8 @@ func (st Status) Rest() []Problem {
 	return st.Problems
 }
 
-// missing reports whether the target is a folder that does not exist. An unplugged disk differs in having a time Seen.
+// missing reports whether the target is a folder that does not exist. Only a disk has a time Seen, so an unplugged disk
+// does not count.
 func (t *TargetStatus) missing() bool { return !t.Here && t.Seen.IsZero() }
 
 // hasAny reports whether the target has a backup of any folder.

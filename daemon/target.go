@@ -95,6 +95,9 @@ func (t *target) isHere() bool {
 	return t.here
 }
 
+// isSecondEntry reports whether t only makes the first backups with a new key for another target. See [targetPlan.Of].
+func (t *target) isSecondEntry() bool { return t.config.Of != "" }
+
 // primary returns t, unless t is the second entry that a target has during a change of the key. Then it returns that
 // target. See [targetPlan.Of].
 func (t *target) primary() *target {
@@ -195,8 +198,8 @@ func (t *target) suspectDataLoss() {
 	t.suspectedAt = time.Now()
 }
 
-// lostData backs up all folders again, because each may have had files in the lost packs. A command tells the user
-// itself.
+// lostData backs up all folders again, because each may have had files in the lost packs. It also notifies the user,
+// unless a person has asked for the backup (byHand), because "coffer backup" prints its own warning.
 func (t *target) lostData(byHand bool) {
 	if !byHand {
 		const text = "%q has lost data. coffer saves your files again, but older backups may be damaged: " +
@@ -215,7 +218,7 @@ func (t *target) lastSuspicion() time.Time {
 // checkPrograms checks the restore programs on a disk or in a folder, which someone may have changed. It works in the
 // background, even during a pause. Until it ends, the disk is not safe to remove.
 func (t *target) checkPrograms() {
-	if t.config.Network || t.config.Of != "" || !t.isHere() {
+	if t.config.Network || t.isSecondEntry() || !t.isHere() {
 		return
 	}
 	done := t.beginUse()
@@ -447,7 +450,7 @@ func (t *target) endUse() {
 // usedByOthers reports whether a command, the page or the S3 endpoint holds the disk: see [machine.Target.Hold]. If
 // such a use has ended since the last call, it flushes the disk, and waits a moment for this.
 func (t *target) usedByOthers() bool {
-	if t.config.Disk == "" || t.config.Of != "" {
+	if t.config.Disk == "" || t.isSecondEntry() {
 		return false
 	}
 	held, last := t.store().Held()
@@ -485,8 +488,8 @@ func (t *target) expectsWork() bool {
 	if t.config.Disk == "" {
 		return t.backsUp(0)
 	}
-	_, task := t.dueTask(unplugTime)
-	return (task && !t.waitsForTurn()) || t.backsUp(unplugTime)
+	_, taskDue := t.dueTask(unplugTime)
+	return (taskDue && !t.waitsForTurn()) || t.backsUp(unplugTime)
 }
 
 // backsUp reports whether a backup to the target runs, or is due within a time.

@@ -46,6 +46,12 @@ func (r *taskRecord) next() upkeep.Part {
 	return upkeep.Part{From: r.From}
 }
 
+// The values of the argument sound of [taskRecord.recordPart].
+const (
+	partSound   = true
+	partDamaged = false
+)
+
 // recordPart records that a run has examined a part. sound means that it found no damage there. After a new part, the
 // next new part begins at its end. The result replaces the earlier findings within the part.
 func (r *taskRecord) recordPart(part upkeep.Part, sound bool) {
@@ -62,7 +68,7 @@ func (r *taskRecord) recordPart(part upkeep.Part, sound bool) {
 
 // tasks returns the tasks of the target. A second entry has none.
 func (t *target) tasks() []upkeep.Task {
-	if t.config.Of != "" {
+	if t.isSecondEntry() {
 		return nil
 	}
 	return t.daemon.current.Load().tasks
@@ -94,7 +100,7 @@ func (t *target) delayTasks() {
 	defer t.mu.Unlock()
 	t.tasksFrom = t.daemon.clock() + jitter(taskSettle, 2)
 
-	// The user may wait for a disk, so its task asks for the turn again.
+	// The user may wait to unplug a disk. So its task begins a new wait for the turn: see [target.takeTurn].
 	if t.config.Disk != "" {
 		t.waited = 0
 	}
@@ -165,7 +171,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	wait := jitter(task.Every, 10)
 	switch {
 	case err == nil:
-		r.recordPart(result.Part, true)
+		r.recordPart(result.Part, partSound)
 		r.LastRun = now
 		r.LastOK = now
 		r.Result = result.Text
@@ -185,7 +191,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 		e.Hint = r.Hint
 		if r.Found {
 			// The task has worked and found damage, so it keeps its regular interval.
-			r.recordPart(result.Part, false)
+			r.recordPart(result.Part, partDamaged)
 		} else {
 			// Try again early, but not before the budget has paid for the downloads of this run.
 			wait = max(retryDelay, result.Rest)
