@@ -39,7 +39,7 @@ func SaveAccessKeys(file string, t *config.Target, access, secret string) error 
 	return errors.Join(SaveSecret(file, t.AccessKeyFile, access), SaveSecret(file, t.SecretKeyFile, secret))
 }
 
-// SaveSecret writes a secret to path. A relative path begins at the folder of the settings in file.
+// SaveSecret writes a secret to path, which is relative to the folder of the settings in file.
 func SaveSecret(file, path, secret string) error {
 	path = filepath.Join(filepath.Dir(file), path)
 	if err := durable.MkdirAll(filepath.Dir(path), 0o700); err != nil {

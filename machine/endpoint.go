@@ -104,8 +104,8 @@ func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 	return e.target.readClaimsOf(ctx, keys)
 }
 
-// Epoch returns the number of the epoch in which only this process writes S3 objects. Since the epoch first, nobody
-// else has written any.
+// Epoch returns the number of the epoch in which only this process writes S3 objects. An epoch is the time of one
+// claim. This machine has made all claims from the number first on, so nobody else has written objects since.
 //
 // The first call takes over the target, also from a clone of this machine. It waits if the clone may still write. The
 // error is [ErrOtherEndpoint] if the target belongs to another machine, or if a clone has taken it over since. It is
@@ -176,9 +176,11 @@ func (e *Endpoint) End() error {
 	defer e.busy.Release(1)
 
 	c := &claims{file: e.file}
-	if raw, _ := os.ReadFile(c.file); json.Unmarshal(raw, &c.known) != nil || c.known.ID != e.id ||
-		c.known.LockScope != e.lockScope {
-		return nil // this process has not had the target
+	raw, _ := os.ReadFile(c.file)
+	readable := json.Unmarshal(raw, &c.known) == nil
+	hadTarget := readable && c.known.ID == e.id && c.known.LockScope == e.lockScope
+	if !hadTarget {
+		return nil
 	}
 	c.known.Ended = true
 	return c.saveKnown()

@@ -50,8 +50,9 @@ func (m *Machine) HeirsDisks() (all []*Target, err error) {
 	return all, nil
 }
 
-// SetHeirs makes the kit of way the only one that this machine's targets accept. Without a kit, they accept none.
-// Targets that do not answer follow with their next backup.
+// SetHeirs saves the names of the heirs, and makes this machine's targets accept only the sheets of way.Kit. A kit is
+// the file with which two sheets open the key. Without a kit, the targets accept no sheets. Targets that do not answer
+// follow with their next backup.
 func (m *Machine) SetHeirs(ctx context.Context, heirs config.Heirs, way keyring.Method) error {
 	if err := config.Edit(m.File, func(u *config.User) { u.Heirs = heirs }); err != nil {
 		return err
@@ -120,10 +121,11 @@ func (m *Machine) HeirsReminders(now time.Time) []Finding {
 
 	// Nobody is due if the sheets were removed (Kit is nil), or are less than a year old. An answer from the three
 	// months before the anniversary counts, so that the owner need not call a person again who has just answered.
+	olderThanAYear := sheets.Kit != nil && anniversary.After(sheets.Since)
+	answersCountFrom := anniversary.AddDate(0, -3, 0)
 	var due []string
 	for i, lastAsked := range m.HeirsAsked() {
-		if sheets.Kit != nil && anniversary.After(sheets.Since) && i < len(names) &&
-			lastAsked.Before(anniversary.AddDate(0, -3, 0)) {
+		if olderThanAYear && i < len(names) && lastAsked.Before(answersCountFrom) {
 			due = append(due, names[i])
 		}
 	}

@@ -43,7 +43,7 @@ func (m *Machine) EnterKey(ctx context.Context, key seal.Key) (p keyring.Profile
 // SyncKey writes the small files that describe and link the keys at the target, if they are missing or out of date.
 // Then it decides which key the backups use. Each backup does this first.
 func (t *Target) SyncKey(ctx context.Context) error {
-	id, err := t.identify(ctx, true)
+	id, err := t.identify(ctx, withRepair)
 	if err != nil {
 		return err
 	}
@@ -226,15 +226,16 @@ func (t *Target) claimedRepository(ctx context.Context, id seal.ID) (seal.ID, er
 			return none, err
 		}
 		// get sets IfAbsent if the target has no claim for this key.
-		if !c.ifUnchanged.IfAbsent && c.stored.From == none {
+		hasClaim := !c.ifUnchanged.IfAbsent
+		if hasClaim && c.stored.From == none {
 			return c.keys.RepositoryID(), nil
 		}
-		if c.ifUnchanged.IfAbsent {
+		if !hasClaim {
 			unclaimed = append(unclaimed, c.keys.RepositoryID())
 		}
 	}
 
-	// If the claim is lost, an endpoint with another key would seem to be empty and sound.
+	// The claim may be lost, so look for objects. Otherwise, the endpoint could choose another key, and seem empty.
 	for _, repository := range unclaimed {
 		found, err := t.HasObjects(ctx, repository)
 		if err != nil {
@@ -281,7 +282,7 @@ func (t *Target) EndpointHasOldKey() bool {
 
 // NewestFolder returns the folder of the target that belongs to the newest key.
 func (t *Target) NewestFolder(ctx context.Context) (upstream.Backend, error) {
-	_, err := t.identify(ctx, false)
+	_, err := t.identify(ctx, withoutRepair)
 	return keyring.Repository(t.backend, t.newestRepository()), err
 }
 
@@ -296,7 +297,7 @@ func (m *Machine) AddMethod(ctx context.Context, method keyring.Method) error {
 	return err
 }
 
-// Sheets returns a value that changes whenever the sheets do.
+// Sheets returns a value that changes whenever the sheets for heirs do.
 func Sheets(p keyring.Profile) string {
 	return fmt.Sprint(p.Created.Unix(), p.Heirs().Since.Unix())
 }

@@ -44,8 +44,8 @@ type ObjectLocation struct {
 	Repository seal.ID `json:"repository"` // of the key at this target
 }
 
-// NewestLocation returns the location for S3 objects with the newest key at the target. It makes sure that this key can
-// recover from the target.
+// NewestLocation returns the location for S3 objects with the newest key at the target. It first writes the files that
+// a recovery with this key needs there.
 func (t *Target) NewestLocation(ctx context.Context) (ObjectLocation, error) {
 	if err := t.SyncKey(ctx); err != nil {
 		return ObjectLocation{}, t.Explain(err)

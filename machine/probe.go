@@ -22,7 +22,7 @@ const oldProbe = time.Hour
 // A cloud drive may hide the object for an hour, which the endpoint tolerates. Then only the write is tested here. The
 // service still proves that the drive returns what it has stored, because it reads its claim back.
 func (t *Target) ProbeObjects(ctx context.Context) error {
-	if _, err := t.identify(ctx, false); err != nil {
+	if _, err := t.identify(ctx, withoutRepair); err != nil {
 		return t.Explain(err)
 	}
 	return t.probe(ctx, t.ObjectBackend())

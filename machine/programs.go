@@ -113,9 +113,12 @@ func (t *Target) checkPrograms(from, dir string) string {
 	ours := hasOurPrograms(dir)
 
 	// A disk without programs gets them only for heirs, and only if it has backups and other systems can read it.
-	if !hadPrograms && (t.Machine.Ring.Profile().Heirs().Kit == nil || !isPortable(dir) ||
-		!disk.Exists(filepath.Join(dir, "repo"))) {
-		return ""
+	if !hadPrograms {
+		hasHeirs := t.Machine.Ring.Profile().Heirs().Kit != nil
+		heirsNeedThem := hasHeirs && isPortable(dir) && disk.Exists(filepath.Join(dir, "repo"))
+		if !heirsNeedThem {
+			return ""
+		}
 	}
 
 	switch changed, err := copyPrograms(from, dir); {

@@ -35,6 +35,7 @@ func (t *Target) Open(ctx context.Context) (*backup.Repo, error) {
 
 // OpenNewest returns the repository of the newest key, unless the target has no room for it.
 func (t *Target) OpenNewest(ctx context.Context) (*backup.Repo, error) {
+	// The newest key comes first. So if the target needs new backups, the first repository fits.
 	return t.openIf(ctx, func(r *Repository) bool { return r.InUse || t.NeedsNewBackups() })
 }
 
@@ -75,7 +76,7 @@ func (t *Target) open(keys *seal.Keys) (*backup.Repo, error) {
 
 // Repositories returns a repository for each key of this machine, the newest key first. Some may be empty.
 func (t *Target) Repositories(ctx context.Context) ([]*Repository, error) {
-	if _, err := t.identify(ctx, false); err != nil {
+	if _, err := t.identify(ctx, withoutRepair); err != nil {
 		return nil, err
 	}
 	return t.repositories(t.open)
@@ -118,7 +119,7 @@ func Unreadable(err error) bool {
 	return !slices.ContainsFunc(content, func(e error) bool { return errors.Is(err, e) })
 }
 
-// Delete deletes those of all that are chosen.
+// Delete forgets each backup in all for which chosen returns true.
 func (r *Repository) Delete(
 	ctx context.Context, all []*snapshot.Snapshot, chosen func(*snapshot.Snapshot) bool,
 ) (err error) {

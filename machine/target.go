@@ -186,8 +186,9 @@ func (t *Target) Remember(id seal.ID) error {
 	dirs, _ := os.ReadDir(all) // before the first backup, there is none
 	for _, d := range dirs {
 		// A folder is left from a former name if it has this id, and no target of the settings has its name.
-		if _, unknownName := t.Machine.Target(d.Name()); unknownName != nil &&
-			readState(filepath.Join(all, d.Name())).ID == id {
+		_, err := t.Machine.Target(d.Name())
+		nameIsUnused := err != nil
+		if nameIsUnused && readState(filepath.Join(all, d.Name())).ID == id {
 			_ = os.Rename(filepath.Join(all, d.Name()), t.StateDir()) // after an error, the target is asked again
 		}
 	}
@@ -253,6 +254,12 @@ func (t *Target) requireOwnFolder(ctx context.Context, b upstream.Backend) error
 	}
 	return ErrOtherTarget
 }
+
+// The values of the argument repair of [Target.identify].
+const (
+	withRepair    = true
+	withoutRepair = false
+)
 
 // identify returns the id of the target, or an error if a different target is now at the address. If coffer.json was
 // lost or changed, and repair is set, identify restores it.

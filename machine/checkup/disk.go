@@ -29,7 +29,7 @@ func DiskRisk(t *machine.Target) []machine.Finding {
 	return append(sameDisk(t), fragileDisk(t)...)
 }
 
-// fragileDisk warns if a cut during a write can damage the finished backups at a target. See decision 0094.
+// fragileDisk warns if a pulled cable or a power cut can damage the finished backups at a target. See decision 0094.
 func fragileDisk(t *machine.Target) (all machine.Findings) {
 	dir := realPath(t.Dir())
 	if dir != "" && disk.IsFragile(dir) {

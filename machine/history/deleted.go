@@ -31,7 +31,8 @@ const (
 // deletedGaps returns a gap if the user has probably asked for files that were deleted before the restored backup.
 // wrote says whether the restore has changed anything.
 func (h *History) deletedGaps(ctx context.Context, parts []Part, o RestoreOptions, wrote bool) []report.Gap {
-	if o.Unnamed || !o.At.IsZero() || h.from.Until != "" {
+	wantsEarlierState := !o.At.IsZero() || h.from.Until != ""
+	if o.Unnamed || wantsEarlierState {
 		return nil
 	}
 

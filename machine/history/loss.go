@@ -273,7 +273,7 @@ func (h *History) lossGap(n loss.Notice, o RestoreOptions) report.Gap {
 	m := h.Target.Machine
 	listed := slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == n.Source })
 	// The usual hint is right for a restore in place of one of this machine's folders.
-	if o.To == "" && h.from.Host == "" && m.Visit == nil && listed {
+	if o.To == "" && h.ofThisMachine() && listed {
 		return g
 	}
 
@@ -284,7 +284,7 @@ func (h *History) lossGap(n loss.Notice, o RestoreOptions) report.Gap {
 // recordRestored records which sources of an earlier machine a restore has put back completely. Files of them that are
 // missing later were deleted here.
 func (h *History) recordRestored(parts []Part, o RestoreOptions, done Restored) {
-	if o.To != "" || len(done.Failed) > 0 || h.from.Host != "" || h.Target.Machine.Visit != nil {
+	if o.To != "" || len(done.Failed) > 0 || !h.ofThisMachine() {
 		return
 	}
 	for _, p := range parts {

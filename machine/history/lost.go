@@ -98,18 +98,22 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 	return done, err
 }
 
+// ofThisMachine reports whether this machine is set up, and the user has not selected a machine by its name.
+func (h *History) ofThisMachine() bool { return h.from.Host == "" && h.Target.Machine.Visit == nil }
+
 // removed reports whether the user has taken a source out of this machine's settings.
 func (h *History) removed(source string) bool {
 	m := h.Target.Machine
 	listed := slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == source })
-	return !listed && h.from.Host == "" && m.Visit == nil
+	return !listed && h.ofThisMachine()
 }
 
-// addInherited widens l to the last backup of an earlier machine, if no backup of this machine has compared the folder
-// with it yet. It returns the backup that stands for the files on this machine.
+// addInherited covers the files that were never restored after this machine replaced an earlier one. It widens the loss
+// l to the last backup of that machine, if no backup of this machine has compared the folder with it yet. It returns
+// the backup that stands for the files on this machine.
 func (h *History) addInherited(l *lossOf) loss.Side {
 	now := h.side(l.present.Snapshot)
-	if h.from.Host != "" || h.Target.Machine.Visit != nil {
+	if !h.ofThisMachine() {
 		return now
 	}
 

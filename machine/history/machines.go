@@ -18,20 +18,20 @@ func (h *History) Machines() (found []*History) {
 		if slices.ContainsFunc(found, func(h *History) bool { return slices.Contains(h.Backups, last) }) {
 			continue
 		}
-		h := &History{Target: h.Target, Host: last.Host, repoOf: h.repoOf}
+		one := &History{Target: h.Target, Host: last.Host, repoOf: h.repoOf}
 		for _, s := range all {
 			if s.Host == last.Host && last.Continues(s) {
-				h.Backups = append(h.Backups, s)
+				one.Backups = append(one.Backups, s)
 			}
 		}
-		found = append(found, h)
+		found = append(found, one)
 	}
 
 	// A machine has the age of its newest key, because a thief with an old key can invent a machine.
 	age := func(x *History) int {
-		return h.repoOf[slices.MinFunc(x.Backups, func(a, b *snapshot.Snapshot) int {
-			return h.repoOf[a].Age - h.repoOf[b].Age
-		})].Age
+		byKeyAge := func(a, b *snapshot.Snapshot) int { return h.repoOf[a].Age - h.repoOf[b].Age }
+		withNewestKey := slices.MinFunc(x.Backups, byKeyAge)
+		return h.repoOf[withNewestKey].Age
 	}
 	slices.SortStableFunc(found, func(a, b *History) int {
 		return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time))
@@ -62,7 +62,7 @@ func machinesNamed(machines []*History, name string) []*History {
 	})
 }
 
-// longName returns the host name, and the first digits of the machine's history.
+// longName returns the host name, and the first digits of the machine's ID.
 func (h *History) longName() string { return h.Host + " " + h.newest().History[:8] }
 
 func (h *History) newest() *snapshot.Snapshot { return h.Backups[len(h.Backups)-1] }

@@ -43,7 +43,7 @@ func (h *History) Search(ctx context.Context, word string, until time.Time) ([]F
 			err = x.read(ctx, one, one.backups[len(one.backups)-1:])
 		}
 
-		// Callers say which other targets do not answer.
+		// A cache miss at another target is no error, because the callers report the targets that do not answer.
 		if one.history == h || !one.history.isCacheMiss(err) {
 			failed = errors.Join(failed, err)
 		}
@@ -154,7 +154,8 @@ func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 			// s has a new version. The path counts as present up to the last backup, unless a later change removes it.
 			hit.lastIn[one] = last
 			key := versionKey{size: c.New.Size, modified: c.New.ModTime.UnixNano()}
-			if cmp.Or(hit.countedBy[key], one) == one {
+			countedElsewhere := hit.countedBy[key] != nil && hit.countedBy[key] != one
+			if !countedElsewhere {
 				hit.countedBy[key] = one
 				hit.Versions++
 				hit.saw(s.Time, c.New.Dir())

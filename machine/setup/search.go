@@ -44,11 +44,12 @@ func (r *Recovery) openTargets(ctx context.Context) []*searchedTarget {
 	for i, t := range r.settings.Targets {
 		p := &searchedTarget{Target: t}
 		targets = append(targets, p)
-		connecting.Go(func() { p.err = p.connect(ctx, r.file, i > 0) })
+		hurry := i > 0
+		connecting.Go(func() { p.err = p.connect(ctx, r.file, hurry) })
 	}
 	connecting.Wait()
 
-	// A disk from a drawer may have only an older key, to which only a later target leads.
+	// Unlock in two passes. A disk that was long unplugged may need an older key, which only a later target reveals.
 	for _, p := range targets {
 		if p.err == nil {
 			p.err = r.unlock(ctx, p)
@@ -73,7 +74,8 @@ func (r *Recovery) openOriginals(ctx context.Context) (found []*history.History)
 		if p.err != nil || p.all != nil {
 			continue
 		}
-		p.err = p.connect(ctx, r.file, true)
+		const hurry = true
+		p.err = p.connect(ctx, r.file, hurry)
 		if p.err == nil {
 			p.err = r.unlock(ctx, p)
 		}

@@ -57,7 +57,7 @@ func (p Page) hasAddress(address string) bool {
 	return slices.ContainsFunc(p.Servers, func(s Server) bool { return s.Address == address })
 }
 
-// lacks reports whether p has certainly neither the server s, nor another one at its address.
+// lacks reports whether p has neither the ID nor the address of s. It reports false if the ID of s is unknown.
 func (p Page) lacks(s Server) bool {
 	hasID := slices.ContainsFunc(p.Servers, func(other Server) bool { return other.ID == s.ID })
 	return s.ID != "" && !hasID && !p.hasAddress(s.Address)

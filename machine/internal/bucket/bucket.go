@@ -38,7 +38,7 @@ type dir struct {
 
 // Open returns a bucket as a source of backups.
 func Open(ctx context.Context, settings config.S3, name string) (tree.SourceDir, error) {
-	c, err := connect(ctx, settings, name, false)
+	c, err := connect(ctx, settings, name, forReading)
 	if err != nil {
 		return nil, err
 	}

@@ -32,6 +32,12 @@ type client struct {
 	exists    bool
 }
 
+// The values of the argument write of [connect].
+const (
+	forReading = false
+	forWriting = true
+)
+
 // connect returns a client with the first access key that the endpoint accepts for the bucket. If write is set, it
 // skips the keys that may only read.
 func connect(ctx context.Context, settings config.S3, bucket string, write bool) (*client, error) {

@@ -11,7 +11,7 @@ import (
 
 // Create creates a bucket, unless it exists. It uses the first access key that may change the bucket.
 func Create(ctx context.Context, settings config.S3, name string) error {
-	c, err := connect(ctx, settings, name, true)
+	c, err := connect(ctx, settings, name, forWriting)
 	if err != nil {
 		return err
 	}

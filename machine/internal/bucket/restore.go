@@ -30,7 +30,7 @@ const (
 func Restore(
 	ctx context.Context, settings config.S3, name string, repo *backup.Repo, s *snapshot.Snapshot,
 ) (n int64, failed []report.FileError, err error) {
-	c, err := connect(ctx, settings, name, true)
+	c, err := connect(ctx, settings, name, forWriting)
 	if err != nil {
 		return 0, nil, err
 	}
