@@ -85,8 +85,8 @@ func (h *health) noteOwn(r proxy.Result) {
 	}
 }
 
-// succeed records a success at the target, which ends the failure. A lasting failure ends only with a write. The caller
-// holds the lock.
+// succeed records a success at the target, which ends the failure. If needsWrite is set, only a write ends it. The
+// caller holds the lock.
 func (h *health) succeed(write bool) {
 	h.answered = true
 	if write || !h.needsWrite {

@@ -69,7 +69,8 @@ func (runner *endpointRunner) Read(
 		return read, err
 	}
 
-	damage, err := e.Check(ctx, selects, false)
+	const giveUp = false
+	damage, err := e.Check(ctx, selects, giveUp)
 	read.Sound = len(damage.Lost)+len(damage.Foreign) == 0
 	return read, err
 }

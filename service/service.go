@@ -177,7 +177,9 @@ func (s *service) TestNotify(ctx context.Context) []notify.Delivery {
 // progress.
 func (s *service) tellSystemd(ctx context.Context) error {
 	defer s.systemd.Stopping()
-	for events, e := s.Subscribe(ctx), (daemon.Event{}); ; {
+	events := s.Subscribe(ctx)
+	var e daemon.Event
+	for {
 		if e.Kind != daemon.Progress {
 			s.systemd.Status(s.Status().String())
 		}

@@ -75,8 +75,8 @@ func startUnit(ctx context.Context) error {
 
 	// systemctl needs the socket of the user's systemd. Without a login, it appears a moment after lingering begins.
 	socket := fmt.Sprintf("/run/user/%s/systemd/private", me.Uid)
-	for end := time.Now().Add(30 * time.Second); lingers && !disk.Exists(socket) && time.Now().Before(end) &&
-		ctx.Err() == nil; {
+	deadline := time.Now().Add(30 * time.Second)
+	for lingers && !disk.Exists(socket) && time.Now().Before(deadline) && ctx.Err() == nil {
 		time.Sleep(100 * time.Millisecond)
 	}
 
@@ -93,7 +93,7 @@ func startUnit(ctx context.Context) error {
 	return nil
 }
 
-// Stop stops the service for good. Without [AtLogin], it stops only a service of systemd.
+// Stop stops the service, and keeps systemd or the next login from starting it again.
 func Stop(ctx context.Context, c *config.User) error {
 	err := NewClient(c.Control).Stop(ctx) // the user may have started it by hand
 	if AtLogin {

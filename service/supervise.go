@@ -18,7 +18,7 @@ import (
 
 const (
 	restartAfter         = time.Minute
-	failuresBeforeNotice = 3        // the user is told of this failure in a row
+	failuresBeforeNotice = 3        // in a row
 	maxLog               = 10 << 20 // bytes; at a start, a longer log replaces service.log.old
 )
 

@@ -20,7 +20,7 @@ import (
 const (
 	shownLines     = 300
 	shownPaths     = 500              // of each kind of change
-	sameLineWithin = 10 * time.Minute // backups of the same changes to several targets share a line if they are so close
+	sameLineWithin = 10 * time.Minute // backups of the same changes to several targets share a line
 )
 
 // activityLine is an event in the activity.

@@ -52,7 +52,7 @@ func parseBackupPath(form url.Values) (p backupPath, err error) {
 		return p, &pageError{http.StatusBadRequest, "This is not a date.", ""}
 	}
 
-	// Check here that the path can be expanded, so that the method whole cannot fail.
+	// Check here that the path can be expanded, so that the method absolute cannot fail.
 	_, err = config.Expand("/", p.Path)
 	return p.To(p.Path), err
 }

@@ -297,7 +297,13 @@ func (b *restoreView) listDeleted(
 				continue
 			}
 			known[e.Name] = true
-			i := item{b.To(path.Join(b.Path, e.Name)), e.Entry, s.Time, later, v.In.Away}
+			i := item{
+				backupPath: b.To(path.Join(b.Path, e.Name)),
+				Entry:      e.Entry,
+				Saved:      s.Time,
+				Deleted:    later,
+				Offline:    v.In.Away,
+			}
 			if !i.At.IsZero() { // without a time, a link finds the last version
 				i.At = s.Time
 			}

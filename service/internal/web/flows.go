@@ -100,7 +100,7 @@ func (w *Web) withAlerts(o ask.Offer) ask.Flow {
 		defer func() {
 			witness.checkTargets()
 
-			// The overview shows a mistake in the settings.
+			// The result is not needed here, because the overview shows a mistake in the settings.
 			w.config.ReloadSettings()
 		}()
 		return o.Flow(ctx, witness)

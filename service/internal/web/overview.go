@@ -32,7 +32,7 @@ func (w *Web) overview(*http.Request) (page, error) {
 		CanEject: runtime.GOOS == "linux",
 	}
 
-	// A risk is not a problem of the service, because the user would be reminded of it.
+	// The risks of disks are added only here. As problems of the service, they would cause reminders.
 	for _, f := range checkup.DiskRisks(w.config.Machine()) {
 		b.Others = append(b.Others, daemon.Problem{Minor: true, Text: human.Sentence(f.Text), Hint: f.Fix})
 	}

@@ -97,8 +97,8 @@ func (z *wizard) addResult(v *screenView, f *face) {
 	r := resultOf(v.err)
 	r.Leave = z.mayLeave(v.screen)
 
-	// Only the page of the setup has onLeft. That page ends when the user leaves it.
-	if v.err == nil && z.onLeft != nil {
+	// The page of the setup ends when the user leaves it.
+	if v.err == nil && z.isSetupPage() {
 		r.Text = "To come back here later, open coffer from your menu."
 	}
 

@@ -204,9 +204,11 @@ func (z *wizard) answer(rw http.ResponseWriter, r *http.Request, f *face) error 
 	case form.Has("stop"):
 		f.stop(id)
 	case s.Question == nil || s.ID != id:
+		// The form comes from a double click or an old tab.
 	case form.Has("back") && s.Question.Back:
 		f.reply(id, reply{err: ask.ErrBack}, draft{})
 	case form.Has("back"):
+		// This question has no way back.
 	default:
 		answer, entered, mistake := readAnswer(form, s)
 		if answer == nil {
@@ -283,7 +285,7 @@ func (z *wizard) leaveForBackups(rw http.ResponseWriter, r *http.Request, f *fac
 	switch {
 	case err != nil || r.Context().Err() != nil:
 		z.access.redirect(rw, r, "/flow")
-	case z.onLeft == nil:
+	case !z.isSetupPage():
 		z.access.redirect(rw, r, link)
 	default:
 		// This is the page of the setup. The backups are at another port, and this page ends now.
@@ -293,7 +295,10 @@ func (z *wizard) leaveForBackups(rw http.ResponseWriter, r *http.Request, f *fac
 	return nil
 }
 
+// isSetupPage reports whether the wizard belongs to an [Alone], which ends when the user leaves it.
+func (z *wizard) isSetupPage() bool { return z.onLeft != nil }
+
 // mayLeave reports whether the last screen has the button "Show my backups". A setup that has failed has no backups.
 func (z *wizard) mayLeave(s screen) bool {
-	return z.onLeft == nil || s.err == nil || errors.Is(s.err, ask.ErrGaps) || errors.Is(s.err, ask.ErrLeave)
+	return !z.isSetupPage() || s.err == nil || errors.Is(s.err, ask.ErrGaps) || errors.Is(s.err, ask.ErrLeave)
 }
