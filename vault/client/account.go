@@ -70,16 +70,16 @@ func (a *accountState) add(parts []protocol.Part, guesses []protocol.Guess) {
 // genuine reports whether a part comes from the owner. That includes a record of a newer version, so that this machine
 // never falls back to an older record.
 func (a *accountState) genuine(p *protocol.Part) bool {
-	return p.Verify(a.Owner) || (p.SignedBy(a.Owner) && isNewerRecord(p))
+	return p.Verify(a.Owner) || (p.SignedBy(a.Owner) && hasNewerFormat(p))
 }
 
-func isNewerRecord(p *protocol.Part) bool {
+func hasNewerFormat(p *protocol.Part) bool {
 	_, err := p.Record()
 	return p.Kind == protocol.KindRecord && errors.Is(err, protocol.ErrRecordVersion)
 }
 
-// tooNew reports whether a newer version of coffer has made the record.
-func (a *accountState) tooNew() bool { return isNewerRecord(&a.Parts[protocol.KindRecord]) }
+// needsNewerProgram reports whether a newer version of coffer has made the record.
+func (a *accountState) needsNewerProgram() bool { return hasNewerFormat(&a.Parts[protocol.KindRecord]) }
 
 // containsGuess ignores signatures, because the card can sign one guess in many ways.
 func containsGuess(all []protocol.Guess, g protocol.Guess) bool {
@@ -136,7 +136,7 @@ func (s *session) sync(ctx context.Context) error {
 	account.states = make(map[protocol.ServerID]protocol.State)
 	for a := range askAll(s.servers(), read) {
 		// A server that does not know the account has answered, too. Its state is empty, so it gets all parts.
-		if a.err != nil && reason(a.err) != protocol.Unknown {
+		if a.err != nil && refusalReason(a.err) != protocol.Unknown {
 			account.cause = a.err
 			continue
 		}
@@ -144,7 +144,7 @@ func (s *session) sync(ctx context.Context) error {
 		account.states[a.ID] = a.value.State
 	}
 
-	if account.tooNew() {
+	if account.needsNewerProgram() {
 		return protocol.ErrRecordVersion
 	}
 	return s.send(ctx)

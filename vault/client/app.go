@@ -97,18 +97,18 @@ func joinReasons(reasons []error) string {
 
 // recordRefusal remembers the error of a server, if the server has refused parts, guesses or a key request.
 func (s *session) recordRefusal(by server, err error) {
-	if reason(err) == notRefused {
+	if refusalReason(err) == notRefused {
 		return
 	}
-	if reason(err) == protocol.NotAdmitted && s.Ticket != nil {
+	if refusalReason(err) == protocol.NotAdmitted && s.Ticket != nil {
 		err = ErrTicket
 	}
 	s.account.refusals[by.Name] = err
 }
 
-// tooFew returns [Refused] if the refusals alone leave fewer servers than the threshold. Otherwise, it returns e, with
-// the refusals.
-func (s *session) tooFew(e *Unreachable) error {
+// explainTooFew returns [Refused] if the refusals alone leave fewer servers than the threshold. Otherwise, it returns
+// e, with the refusals.
+func (s *session) explainTooFew(e *Unreachable) error {
 	for _, name := range slices.Sorted(maps.Keys(s.account.refusals)) {
 		e.Refusals = append(e.Refusals, fmt.Errorf("%s: %w", name, s.account.refusals[name]))
 	}

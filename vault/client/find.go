@@ -149,7 +149,7 @@ func (r *Recovery) startLookup(ctx context.Context, address string) lookup {
 func (r *Recovery) readAccount(ctx context.Context, peer *friends.Peer) (*accountState, error) {
 	var contents protocol.Contents
 	err := peer.Call(ctx, protocol.PathRead, &protocol.Read{Card: protocol.Public(r.cardKey)}, &contents)
-	if err != nil && reason(err) != protocol.Unknown {
+	if err != nil && refusalReason(err) != protocol.Unknown {
 		return nil, err
 	}
 
@@ -157,7 +157,7 @@ func (r *Recovery) readAccount(ctx context.Context, peer *friends.Peer) (*accoun
 	// the card belongs to this owner.
 	account := &accountState{Owner: contents.Owner}
 	account.add(contents.Parts, nil)
-	if r.isCardOf(account) && account.tooNew() {
+	if r.isCardOf(account) && account.needsNewerProgram() {
 		return nil, protocol.ErrRecordVersion
 	}
 	if !r.canRecover(account) {

@@ -31,12 +31,12 @@ func (c *Client) Code() (protocol.Code, error) {
 	if err != nil {
 		return "", err
 	}
-	return protocol.FriendCode(s.Vault.Membership().Vault, s.candidate()), nil
+	return protocol.FriendCode(s.Vault.Membership().Vault, s.candidateKey()), nil
 }
 
-// candidate returns the newest key of this person that is in the membership, or has used an invitation. After a new
-// backup key, it differs from [session.self] until the friends have voted for it.
-func (s *session) candidate() protocol.PublicKey {
+// candidateKey returns the newest key of this person that is in the membership, or has used an invitation. After a new
+// backup key, it differs from [session.friendKey] until the friends have voted for it.
+func (s *session) candidateKey() protocol.PublicKey {
 	owners := s.owners()
 	newest := slices.IndexFunc(owners, func(key ed25519.PrivateKey) bool {
 		return s.Vault.Name(protocol.Public(key)) != ""
@@ -72,7 +72,7 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 			return s.wrongCode(code)
 		}
 
-		s.addItem(protocol.Item{Vote: protocol.NewVote(s.self(), vault, invitation.Key, users[0])})
+		s.addItem(protocol.Item{Vote: protocol.NewVote(s.friendKey(), vault, invitation.Key, users[0])})
 		return s.announce(ctx)
 	})
 	return spelling, err
@@ -82,7 +82,7 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 func (s *session) wrongCode(code protocol.Code) error {
 	vault := s.Vault.Membership().Vault
 	hasCode := func(user protocol.PublicKey) bool { return protocol.FriendCode(vault, user) == code }
-	for _, invitation := range s.Vault.NewestInvitations(protocol.Public(s.self())) {
+	for _, invitation := range s.Vault.NewestInvitations(protocol.Public(s.friendKey())) {
 		if users, _ := s.Vault.Users(invitation.Key); slices.ContainsFunc(users, hasCode) {
 			return &OtherCode{Name: invitation.Name}
 		}
@@ -121,12 +121,12 @@ func (c *Client) OldKeyVotes() (bool, error) {
 
 func (s *session) oldKeyVotes() bool {
 	membership := s.Vault.Membership()
-	return membership.Has(protocol.Public(s.self())) && !membership.Has(protocol.Public(s.owner()))
+	return membership.Has(protocol.Public(s.friendKey())) && !membership.Has(protocol.Public(s.owner()))
 }
 
 // newestInvitation returns this friend's newest invitation for a name, unless he has removed the name since.
 func (s *session) newestInvitation(name string) (*protocol.Invitation, error) {
-	me := protocol.Public(s.self())
+	me := protocol.Public(s.friendKey())
 	if !s.Vault.Membership().Has(me) {
 		return nil, ErrNoVote
 	}
@@ -159,7 +159,7 @@ type Candidacy struct {
 // candidacy returns nil unless this person waits for votes.
 func (s *session) candidacy() *Candidacy {
 	v := s.Vault
-	key := s.candidate()
+	key := s.candidateKey()
 	if server, _ := v.Server(key); server == (protocol.ServerID{}) || v.Membership().Has(key) {
 		return nil
 	}

@@ -50,7 +50,7 @@ func (n *Node) countAlone(g *protocol.Guess, entry []byte) error {
 
 	now := n.config.Now()
 	budget := budgetID{g.Account, g.At[protocol.KindCard], g.At[protocol.KindReset]}
-	if wait := n.alone.wait(budget, len(before.Guesses) > 0, now); wait > 0 {
+	if wait := n.alone.timeToWait(budget, len(before.Guesses) > 0, now); wait > 0 {
 		return &protocol.Refusal{Reason: protocol.Slow, Seconds: uint32(wait/time.Second) + 1}
 	}
 
@@ -84,9 +84,9 @@ func (n *Node) proposeCountedAlone(account protocol.AccountID) error {
 	return nil
 }
 
-// wait returns how long the server must wait before it counts a guess of this budget alone. guessed means that the
-// budget has guesses already. The caller holds the lock.
-func (a *alone) wait(budget budgetID, guessed bool, now time.Time) time.Duration {
+// timeToWait returns how long the server must wait before it counts a guess of this budget alone. guessed means that
+// the budget has guesses already. The caller holds the lock.
+func (a *alone) timeToWait(budget budgetID, guessed bool, now time.Time) time.Duration {
 	// These times have readings of the monotonic clock, so setting the date gives no guess.
 	left := func(since time.Time) time.Duration { return max(0, aloneEvery-now.Sub(since)) }
 	maps.DeleteFunc(a.counted, func(_ budgetID, at time.Time) bool { return left(at) == 0 })

@@ -25,8 +25,8 @@ const gossipEvery = time.Minute
 
 func (n *Node) gossipFile() string { return filepath.Join(n.config.Dir, "gossip") }
 
-// load reads the gossip from its file. A server that was never paired has none.
-func (n *Node) load() error {
+// loadGossip reads the gossip from its file. A server that was never paired has none.
+func (n *Node) loadGossip() error {
 	content, err := os.ReadFile(n.gossipFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -43,9 +43,9 @@ func (n *Node) load() error {
 	return nil
 }
 
-// save writes the gossip to its file if it has changed, and logs a failure. The new gossip applies even if the write
-// fails, so that a full disk cannot delay the removal of a friend. The next exchange tries again.
-func (n *Node) save(v *friends.Vault) error {
+// saveGossip writes the gossip to its file if it has changed, and logs a failure. The new gossip applies even if the
+// write fails, so that a full disk cannot delay the removal of a friend. The next exchange tries again.
+func (n *Node) saveGossip(v *friends.Vault) error {
 	n.saving.Lock()
 	defer n.saving.Unlock()
 
@@ -98,7 +98,7 @@ func (n *Node) gossipOnce(ctx context.Context) (wait time.Duration, pages int) {
 	}
 
 	peers := vault.Pull(ctx, friends.Caller{Certificate: &n.config.Certificate, Self: n.id, Port: n.port()})
-	n.save(vault)
+	n.saveGossip(vault)
 	vault.Push(ctx, peers, nil, nil)
 	pages = 1 + len(vault.Items())/protocol.MaxItems
 
@@ -132,7 +132,7 @@ func (n *Node) gossip(r *http.Request, request *protocol.GossipRequest) (*protoc
 		n.lastCalled.Store(time.Now().Unix())
 	}
 	if changed {
-		n.save(vault)
+		n.saveGossip(vault)
 		n.wakeUp()
 	}
 

@@ -20,8 +20,8 @@ type pairing struct {
 }
 
 const (
-	pairingTime = 24 * time.Hour
-	usedTime    = 10 * time.Minute // how long a used code works, so that a laptop can repeat an interrupted pairing
+	pairingTime  = 24 * time.Hour
+	usedCodeTime = 10 * time.Minute // how long a used code works, so that a laptop can repeat an interrupted pairing
 )
 
 // Pair returns a new pairing code with the address of this server. It is valid for a day, and replaces the last one.
@@ -42,12 +42,12 @@ func (n *Node) pair(_ *http.Request, request *protocol.Pair) (*protocol.Paired, 
 	defer p.mu.Unlock()
 
 	// Tries need no limit, because a code has 75 random bits.
-	want := protocol.PairingProof(p.code, n.id, false)
+	want := protocol.PairingProof(p.code, n.id, protocol.FromClient)
 	if n.config.Now().After(p.until) || !hmac.Equal(want[:], request.Proof[:]) {
 		return nil, &protocol.Refusal{Reason: protocol.Malformed}
 	}
 
-	answer := &protocol.Paired{Proof: protocol.PairingProof(p.code, n.id, true), Name: n.config.Name}
+	answer := &protocol.Paired{Proof: protocol.PairingProof(p.code, n.id, protocol.FromServer), Name: n.config.Name}
 
 	// Without memberships, the client only asks whether this server belongs to a vault.
 	if len(request.Memberships) == 0 {
@@ -63,7 +63,7 @@ func (n *Node) pair(_ *http.Request, request *protocol.Pair) (*protocol.Paired, 
 	}
 
 	// The code is used now, so it expires soon.
-	if soon := n.config.Now().Add(usedTime); soon.Before(p.until) {
+	if soon := n.config.Now().Add(usedCodeTime); soon.Before(p.until) {
 		p.until = soon
 	}
 
@@ -88,7 +88,7 @@ func (n *Node) join(request *protocol.Pair) (*friends.Vault, error) {
 	}
 
 	vault.AddAddresses(request.Addresses...)
-	if err := n.save(vault); err != nil {
+	if err := n.saveGossip(vault); err != nil {
 		return nil, err
 	}
 	n.vault.Store(vault)

@@ -63,13 +63,13 @@ type Part struct {
 // NewPart signs a part.
 func NewPart(owner ed25519.PrivateKey, kind Kind, number uint64, body []byte) Part {
 	p := Part{Kind: kind, Number: number, Body: body}
-	p.Sig = sign(owner, message("part", Public(owner).AccountID(), kind, number, body)).Sig
+	p.Sig = sign(owner, bytesToSign("part", Public(owner).AccountID(), kind, number, body)).Sig
 	return p
 }
 
 // SignedBy reports whether the owner has signed p. It does not look into the body.
 func (p *Part) SignedBy(owner PublicKey) bool {
-	return owner.verify(message("part", owner.AccountID(), p.Kind, p.Number, p.Body), p.Sig)
+	return owner.verify(bytesToSign("part", owner.AccountID(), p.Kind, p.Number, p.Body), p.Sig)
 }
 
 // Verify reports whether p is well-formed and signed by the owner. A card must also be signed by its own key.
@@ -85,7 +85,7 @@ func (p *Part) Verify(owner PublicKey) bool {
 		return err == nil || deletesAccount
 	case KindCard:
 		card, err := p.Card()
-		return err == nil && card.Key.verify(message("card", owner.AccountID()), card.Sig)
+		return err == nil && card.Key.verify(bytesToSign("card", owner.AccountID()), card.Sig)
 	case KindReset:
 		return len(p.Body) == 0
 	case KindMetadata:
@@ -126,7 +126,7 @@ func mask(card ed25519.PrivateKey, account AccountID, value [32]byte) [32]byte {
 // NewCardPart makes a card of the account, signed by both keys.
 func NewCardPart(owner, card ed25519.PrivateKey, number uint64) Part {
 	account := Public(owner).AccountID()
-	signed := sign(card, message("card", account))
+	signed := sign(card, bytesToSign("card", account))
 	body := &Card{Key: signed.By, Sig: signed.Sig, Masked: mask(card, account, Secret(owner))}
 	return NewPart(owner, KindCard, number, Encode(body))
 }

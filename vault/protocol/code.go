@@ -34,13 +34,13 @@ func newCode(random [15]byte) Code {
 	for i := range random {
 		random[i] &= 31
 	}
-	return Code(append(random[:], Code(random[:]).check()))
+	return Code(append(random[:], Code(random[:]).checkCharacter()))
 }
 
-// check returns the check character. It evaluates the other characters as a polynomial over GF(32), at a generator of
-// the field. So it detects any wrong character and any two swapped ones. The sum begins with 1, so 16 equal characters
-// are invalid.
-func (c Code) check() byte {
+// checkCharacter returns the check character. It evaluates the other characters as a polynomial over GF(32), at a
+// generator of the field. So it detects any wrong character and any two swapped ones. The sum begins with 1, so 16
+// equal characters are invalid.
+func (c Code) checkCharacter() byte {
 	sum := byte(1)
 	for i := range 15 {
 		sum = double(sum) ^ c[i]
@@ -83,7 +83,7 @@ func ParseCode(s string) (Code, error) {
 		c[i] = byte(v)
 	}
 
-	if Code(c).check() != c[15] {
+	if Code(c).checkCharacter() != c[15] {
 		return "", ErrCode
 	}
 	return Code(c), nil

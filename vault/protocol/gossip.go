@@ -35,12 +35,12 @@ type GossipRequest struct {
 
 // Sign signs the message for one server.
 func (t *GossipRequest) Sign(owner ed25519.PrivateKey, to ServerID) {
-	t.Signed = sign(owner, message("gossip", to, t.Items, t.Addresses))
+	t.Signed = sign(owner, bytesToSign("gossip", to, t.Items, t.Addresses))
 }
 
 // Sender returns the key that has signed the message, or zero.
 func (t *GossipRequest) Sender(to ServerID) PublicKey {
-	if t.Signed.By == (PublicKey{}) || !t.Signed.covers(message("gossip", to, t.Items, t.Addresses)) {
+	if t.Signed.By == (PublicKey{}) || !t.Signed.covers(bytesToSign("gossip", to, t.Items, t.Addresses)) {
 		return PublicKey{}
 	}
 	return t.Signed.By
@@ -86,10 +86,16 @@ type Paired struct {
 	Confirmation Confirmation
 }
 
+// The two sides of a [PairingProof].
+const (
+	FromClient = false
+	FromServer = true
+)
+
 // PairingProof proves that the client or the server knows the code. A man in the middle has another TLS key, so he
 // cannot pass on the proof.
-func PairingProof(c Code, id ServerID, server bool) [32]byte {
+func PairingProof(c Code, id ServerID, fromServer bool) [32]byte {
 	h := hmac.New(sha256.New, []byte(c))
-	h.Write(message("pairing", id, server))
+	h.Write(bytesToSign("pairing", id, fromServer))
 	return [32]byte(h.Sum(nil))
 }

@@ -96,11 +96,11 @@ type SignedMembership struct {
 
 // Vote signs the membership.
 func (m *Membership) Vote(friend ed25519.PrivateKey) Signed {
-	return sign(friend, message("membership", m))
+	return sign(friend, bytesToSign("membership", m))
 }
 
 // Verify reports whether the vote is for this membership.
-func (m *Membership) Verify(vote Signed) bool { return vote.covers(message("membership", m)) }
+func (m *Membership) Verify(vote Signed) bool { return vote.covers(bytesToSign("membership", m)) }
 
 // Server says which server a person has chosen. The one with the highest number counts.
 type Server struct {
@@ -119,13 +119,13 @@ type Confirmation struct {
 
 // ConfirmationHash returns the hash that a server signs in a [Confirmation].
 func ConfirmationHash(vault VaultID, owner PublicKey) []byte {
-	hash := sha256.Sum256(message("confirmation", vault, owner))
+	hash := sha256.Sum256(bytesToSign("confirmation", vault, owner))
 	return hash[:]
 }
 
 // NewServer signs the choice of a server.
 func NewServer(owner ed25519.PrivateKey, vault VaultID, number uint64, c Confirmation) *Server {
-	return &Server{Number: number, Confirmation: c, Signed: sign(owner, message("server", vault, number, c))}
+	return &Server{Number: number, Confirmation: c, Signed: sign(owner, bytesToSign("server", vault, number, c))}
 }
 
 // ID returns the id of the server.
@@ -145,7 +145,7 @@ func (s *Server) Verify(vault VaultID) bool {
 	}
 
 	// The owner's signature comes first, so that a stranger cannot make the machine use a key of his choice.
-	if !s.Signed.covers(message("server", vault, s.Number, c)) {
+	if !s.Signed.covers(bytesToSign("server", vault, s.Number, c)) {
 		return false
 	}
 
@@ -187,11 +187,11 @@ func NewInvitationKeys(c Code) *InvitationKeys {
 // mac returns the [Invitation.MAC] for the friend with the owner key by.
 func (k *InvitationKeys) mac(i *Invitation, by PublicKey) [32]byte {
 	h := hmac.New(sha256.New, k.macKey)
-	h.Write(message("invitation mac", i.Membership, i.Name, i.Number, by))
+	h.Write(bytesToSign("invitation mac", i.Membership, i.Name, i.Number, by))
 	return [32]byte(h.Sum(nil))
 }
 
-// Match reports whether the friend who has made the code of these keys has signed the invitation.
+// Match reports whether i is the invitation for the code of these keys. Its MAC proves that its signer knows the code.
 func (k *InvitationKeys) Match(i *Invitation) bool {
 	want := k.mac(i, i.Signed.By)
 	return i.Key == Public(k.Key) && hmac.Equal(want[:], i.MAC[:]) && i.Verify()
@@ -212,7 +212,7 @@ func NewInvitation(
 
 // signed returns the bytes that the friend's signature covers.
 func (i *Invitation) signed() []byte {
-	return message("invitation", i.Membership, i.Name, i.Number, i.Key, i.MAC)
+	return bytesToSign("invitation", i.Membership, i.Name, i.Number, i.Key, i.MAC)
 }
 
 // Verify reports whether the invitation is well-formed and signed.
@@ -235,12 +235,12 @@ type Admission struct {
 
 // NewAdmission signs an admission.
 func NewAdmission(by ed25519.PrivateKey, vault VaultID, owner PublicKey) *Admission {
-	return &Admission{Owner: owner, Signed: sign(by, message("admission", vault, owner))}
+	return &Admission{Owner: owner, Signed: sign(by, bytesToSign("admission", vault, owner))}
 }
 
 // Verify reports whether the admission is signed.
 func (a *Admission) Verify(vault VaultID) bool {
-	return a.Signed.covers(message("admission", vault, a.Owner))
+	return a.Signed.covers(bytesToSign("admission", vault, a.Owner))
 }
 
 // Vote says that the user of a friend's invitation may become a friend. The invitation alone is no vote, because
@@ -254,19 +254,19 @@ type Vote struct {
 
 // NewVote signs a vote. Call it only after the friend has typed the [FriendCode] of user.
 func NewVote(friend ed25519.PrivateKey, vault VaultID, invitationKey, user PublicKey) *Vote {
-	signed := sign(friend, message("vote", vault, invitationKey, user))
+	signed := sign(friend, bytesToSign("vote", vault, invitationKey, user))
 	return &Vote{InvitationKey: invitationKey, Friend: user, Signed: signed}
 }
 
 // Verify reports whether the vote is signed.
 func (v *Vote) Verify(vault VaultID) bool {
-	return v.Signed.covers(message("vote", vault, v.InvitationKey, v.Friend))
+	return v.Signed.covers(bytesToSign("vote", vault, v.InvitationKey, v.Friend))
 }
 
 // FriendCode returns the code that a person reads out to the friends, so that they vote for the right key. It is no
 // secret. It does not depend on the membership, because an attacker could then choose both sides of a collision.
 func FriendCode(vault VaultID, owner PublicKey) Code {
-	hash := sha256.Sum256(message("friend code", vault, owner))
+	hash := sha256.Sum256(bytesToSign("friend code", vault, owner))
 	return newCode([15]byte(hash[:15]))
 }
 
@@ -282,5 +282,5 @@ func NextNumber(now time.Time, highest uint64) uint64 {
 // higher, so a new password that another machine sets at the same time wins.
 func RenewedNumber(old uint64) uint64 { return old + 1 + rand.Uint64N(1<<20) }
 
-// NumberTime returns the time of a result of [NextNumber].
+// NumberTime returns the time that a number from [NextNumber] contains. It drops the 16 random bits.
 func NumberTime(n uint64) time.Time { return time.UnixMilli(int64(n >> 16)) }

@@ -29,13 +29,13 @@ func TestCodeFindsTypingMistakes(t *testing.T) {
 	for i := range len(c) {
 		for v := range byte(32) {
 			wrong := []byte(c)
-			if wrong[i] = v; v != c[i] && Code(wrong).check() == wrong[15] {
+			if wrong[i] = v; v != c[i] && Code(wrong).checkCharacter() == wrong[15] {
 				t.Errorf("another character at %d is not noticed", i)
 			}
 		}
 		for j := range i {
 			wrong := []byte(c)
-			if wrong[i], wrong[j] = c[j], c[i]; c[i] != c[j] && Code(wrong).check() == wrong[15] {
+			if wrong[i], wrong[j] = c[j], c[i]; c[i] != c[j] && Code(wrong).checkCharacter() == wrong[15] {
 				t.Errorf("exchanged characters %d and %d are not noticed", i, j)
 			}
 		}

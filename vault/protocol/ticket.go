@@ -4,10 +4,10 @@ import "crypto/ed25519"
 
 // NewTicket admits an owner key to the servers that accept the key of an app.
 func NewTicket(app ed25519.PrivateKey, vault VaultID, owner PublicKey) []byte {
-	return ed25519.Sign(app, message("ticket", vault, owner))
+	return ed25519.Sign(app, bytesToSign("ticket", vault, owner))
 }
 
 // VerifyTicket reports whether the app has signed the ticket for this vault and owner.
 func VerifyTicket(app PublicKey, vault VaultID, owner PublicKey, ticket []byte) bool {
-	return len(ticket) == ed25519.SignatureSize && app.verify(message("ticket", vault, owner), Signature(ticket))
+	return len(ticket) == ed25519.SignatureSize && app.verify(bytesToSign("ticket", vault, owner), Signature(ticket))
 }

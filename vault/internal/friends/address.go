@@ -68,10 +68,10 @@ func (v *Vault) Addresses(first ...string) []string {
 	return validAddresses(protocol.MaxAddresses, all...)
 }
 
-// candidates returns the addresses at which to look for the servers of the friends, and of the owner keys in others.
-// The list best has the address that has worked last for each server. The list all adds the typed addresses and the
-// hints from servers.
-func (v *Vault) candidates(others []protocol.PublicKey) (best, all []string) {
+// candidateAddresses returns the addresses at which to look for the servers of the friends, and of the owner keys in
+// others. The list best has the address that has worked last for each server. The list all adds the typed addresses and
+// the hints from servers.
+func (v *Vault) candidateAddresses(others []protocol.PublicKey) (best, all []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	book := &v.facts.Book

@@ -208,13 +208,13 @@ type attempt struct {
 // run looks for the servers until all have answered, or until waiting is not worth it. It begins with the addresses
 // that have worked last. When they have all finished, or after headStart, it tries all known addresses.
 func (s *serverSearch) run(ctx context.Context) {
-	best, _ := s.vault.candidates(s.caller.Keys)
+	best, _ := s.vault.candidateAddresses(s.caller.Keys)
 	s.contact(ctx, best)
 	headStartOver := time.After(headStart)
 
 	var giveUp <-chan time.Time
 	for {
-		missing, majority := s.vault.missing(s.caller, s.peers)
+		missing, majority := s.vault.countUnreached(s.caller, s.peers)
 		if missing == 0 {
 			return
 		}
@@ -260,7 +260,7 @@ func (s *serverSearch) contact(ctx context.Context, addresses []string) {
 
 		peer := &Peer{Address: address, certificate: s.caller.Certificate, port: s.caller.Port, has: make(map[string]bool)}
 		go func() {
-			told, err := s.vault.pull(ctx, peer)
+			told, err := s.vault.pullFrom(ctx, peer)
 			preferred := s.vault.preferredAddress(ctx, *peer, told)
 			s.results <- attempt{peer: peer, told: told, preferred: preferred, err: err}
 		}()
@@ -270,7 +270,7 @@ func (s *serverSearch) contact(ctx context.Context, addresses []string) {
 // widen tries all known addresses. If one of them is in a home network, widen also asks there by broadcast, once.
 func (s *serverSearch) widen(ctx context.Context) {
 	s.wide = true
-	_, all := s.vault.candidates(s.caller.Keys)
+	_, all := s.vault.candidateAddresses(s.caller.Keys)
 	s.contact(ctx, all)
 
 	inHomeNetwork := func(address string) bool { return ipOf(address).IsPrivate() }
@@ -321,15 +321,15 @@ func (v *Vault) preferredAddress(ctx context.Context, p Peer, told []string) str
 	// A server names its own address first. A private address is not tried if the reached address is public, or is
 	// stored already.
 	named := told[0]
-	known := !v.isNewAddress(p.ID, reached)
-	onlyAtHome := IsPrivate(named) && (known || !IsPrivate(reached))
+	reachedIsStored := !v.isNewAddress(p.ID, reached)
+	onlyAtHome := IsPrivate(named) && (reachedIsStored || !IsPrivate(reached))
 	if named == reached || onlyAtHome {
 		return reached
 	}
 
 	// A public name that has failed before may work now, for example after a delay of dynamic DNS.
 	limit := Timeout
-	if known {
+	if reachedIsStored {
 		limit = retryLimit
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -352,15 +352,16 @@ func (v *Vault) isNewAddress(id protocol.ServerID, address string) bool {
 	return slices.ContainsFunc(v.owners(id), hasOtherAddress)
 }
 
-// pull adds the gossip of one server, and returns its addresses.
-func (v *Vault) pull(ctx context.Context, p *Peer) (told []string, err error) {
+// pullFrom adds the gossip of one server, and returns its addresses.
+func (v *Vault) pullFrom(ctx context.Context, p *Peer) (told []string, err error) {
 	err = p.ReadGossip(ctx, func(page *protocol.GossipAnswer) bool {
-		// The time does not matter for late items.
-		v.Add(time.Time{}, true, page.Items...)
+		// Add needs the time only to find expired invitations.
+		v.Add(time.Time{}, AcceptExpired, page.Items...)
 		p.markHas(page.Items)
 		told = page.Addresses
 
-		// The items are read before the sum, because other servers may add items meanwhile.
+		// With equal sums, the server has all our items, and the other pages are not needed. Read the items before the
+		// sum, because gossip with other servers may add items meanwhile.
 		own := v.Items()
 		hasSameItems := page.Sum != [32]byte{} && page.Sum == v.Sum()
 		if hasSameItems {
@@ -419,8 +420,9 @@ func (v *Vault) recordAddress(p *Peer, told []string) bool {
 	return len(owners) > 0
 }
 
-// missing returns how many servers the caller has not reached yet, and whether it has reached those of most friends.
-func (v *Vault) missing(c Caller, peers map[protocol.ServerID]*Peer) (n int, majority bool) {
+// countUnreached returns how many servers the caller has not reached yet, and whether it has reached those of most
+// friends.
+func (v *Vault) countUnreached(c Caller, peers map[protocol.ServerID]*Peer) (unreached int, majority bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	isReached := func(owner protocol.PublicKey) bool {
@@ -431,18 +433,18 @@ func (v *Vault) missing(c Caller, peers map[protocol.ServerID]*Peer) (n int, maj
 	friends := v.membership().Friends
 	for _, friend := range friends {
 		if !isReached(friend.Key) {
-			n++
+			unreached++
 		}
 	}
-	majority = 2*n < len(friends)
+	majority = 2*unreached < len(friends)
 
 	// The caller's own server is wanted, too, even if its owner is no friend yet. It does not count for the majority.
 	for _, key := range c.Keys {
 		if v.server(key) != nil && !isReached(key) {
-			n++
+			unreached++
 		}
 	}
-	return n, majority
+	return unreached, majority
 }
 
 // Push sends each server the items that it lacks. It returns how many servers have got them all. A laptop passes its
@@ -519,7 +521,8 @@ func (v *Vault) HandleGossip(
 ) (changed, member bool) {
 	sender := request.Sender(self)
 	items := request.Items[:min(len(request.Items), protocol.MaxItems)]
-	changed = v.Add(now, v.Membership().Has(sender), items...)
+	acceptExpired := v.Membership().Has(sender)
+	changed = v.Add(now, acceptExpired, items...)
 
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -30,11 +30,11 @@ func replaces(next, present *protocol.Membership, signed func(protocol.PublicKey
 // maySign reports whether a friend who wants exactly these friends signs next. He may sign several memberships that
 // compete.
 func maySign(next, present *protocol.Membership, wanted []protocol.Friend) bool {
-	return slices.Equal(next.Friends, wanted) && inRange(next, present)
+	return slices.Equal(next.Friends, wanted) && numberInRange(next, present)
 }
 
-// inRange reports whether the number of next is above the present one, by at most maxJump.
-func inRange(next, present *protocol.Membership) bool {
+// numberInRange reports whether the number of next is above the present one, by at most maxJump.
+func numberInRange(next, present *protocol.Membership) bool {
 	return next.Number > present.Number && next.Number-present.Number <= maxJump
 }
 
@@ -60,7 +60,7 @@ func (v *Vault) voteOnce(friend ed25519.PrivateKey, present *protocol.Membership
 	if !present.Has(me) {
 		return
 	}
-	next := protocol.Membership{Vault: present.Vault, Number: present.Number + 1, Friends: v.wanted(me)}
+	next := protocol.Membership{Vault: present.Vault, Number: present.Number + 1, Friends: v.wantedFriends(me)}
 	if !next.Valid() || slices.Equal(next.Friends, present.Friends) {
 		return
 	}
@@ -86,43 +86,43 @@ func (v *Vault) voteOnce(friend ed25519.PrivateKey, present *protocol.Membership
 	}
 }
 
-// wanted returns the friends that the friend with the key by wants in the next membership: the present friends, with
-// his changes. A change is a removal, or his vote for a person who has a server and the votes of more than half of the
-// friends.
-func (v *Vault) wanted(by protocol.PublicKey) []protocol.Friend {
+// wantedFriends returns the friends that the friend with the key by wants in the next membership: the present friends,
+// with his changes. A change is a removal, or his vote for a person who has a server and the votes of more than half of
+// the friends.
+func (v *Vault) wantedFriends(by protocol.PublicKey) []protocol.Friend {
 	present := v.membership()
 	invitations := v.newestInvitations(by)
 
 	// removed reports whether this friend has signed the removal of f.
 	removed := func(f protocol.Friend) bool {
-		return slices.ContainsFunc(invitations, func(i *protocol.Invitation) bool {
-			return i.IsRemoval() && i.Membership.KeyOf(i.Name) == f.Key
+		return slices.ContainsFunc(invitations, func(invitation *protocol.Invitation) bool {
+			return invitation.IsRemoval() && invitation.Membership.KeyOf(invitation.Name) == f.Key
 		})
 	}
 
 	kept := slices.Clone(present.Friends)
 	var added []protocol.Friend
-	for _, i := range invitations {
+	for _, invitation := range invitations {
 		// The votes of the friends whom he removes do not count. Otherwise, such a friend could agree to his guest, and
 		// he would want another membership than the others.
-		key := v.votedFor(i)
-		backers := slices.DeleteFunc(v.backers(i.Name, key), removed)
+		key := v.votedFor(invitation)
+		backers := slices.DeleteFunc(v.backers(invitation.Name, key), removed)
 		hasMajority := 2*len(backers) > len(present.Friends)
 		joins := hasMajority && v.server(key) != nil && !present.Has(key)
 
 		// An invitation or a removal only affects the key that had the name when it was signed.
-		holder := present.KeyOf(i.Name)
+		holder := present.KeyOf(invitation.Name)
 		nameIsTaken := holder != protocol.PublicKey{}
-		nameHasChangedHands := holder != i.Membership.KeyOf(i.Name)
-		changesNothing := !joins && !i.IsRemoval()
+		nameHasChangedHands := holder != invitation.Membership.KeyOf(invitation.Name)
+		changesNothing := !joins && !invitation.IsRemoval()
 		if nameIsTaken && (nameHasChangedHands || changesNothing) {
 			continue
 		}
 
 		// The holder of the name, if there is one, is removed or replaced.
-		kept = slices.DeleteFunc(kept, func(f protocol.Friend) bool { return f.Name == i.Name })
+		kept = slices.DeleteFunc(kept, func(f protocol.Friend) bool { return f.Name == invitation.Name })
 		if joins && !slices.ContainsFunc(added, func(f protocol.Friend) bool { return f.Key == key }) {
-			added = append(added, protocol.Friend{Name: i.Name, Key: key})
+			added = append(added, protocol.Friend{Name: invitation.Name, Key: key})
 		}
 	}
 

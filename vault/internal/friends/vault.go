@@ -53,11 +53,12 @@ var errMembership = errors.New("the list of friends is not valid")
 // last one is the present membership. Machines that have missed the others may need them.
 func New(memberships ...protocol.SignedMembership) (*Vault, error) {
 	v := &Vault{facts: stored{Memberships: memberships}}
-	return v, v.check()
+	return v, v.checkAndRebuild()
 }
 
-// check returns an error unless the facts have a valid present membership. It then computes the maps from the facts.
-func (v *Vault) check() error {
+// checkAndRebuild returns an error unless the facts have a valid present membership. It then computes the maps from the
+// facts.
+func (v *Vault) checkAndRebuild() error {
 	if len(v.facts.Memberships) == 0 || !v.membership().Valid() {
 		return errMembership
 	}
@@ -77,7 +78,7 @@ func (v *Vault) UnmarshalBinary(b []byte) error {
 	if err := protocol.DecodeOwn(b, &v.facts); err != nil {
 		return err
 	}
-	return v.check()
+	return v.checkAndRebuild()
 }
 
 // membership returns the present membership. The pointer changes only when another membership is in force.
@@ -101,7 +102,7 @@ func (v *Vault) rebuild() {
 	byFormerFriend := func(i protocol.Invitation) bool { return !present.Has(i.Signed.By) }
 	facts.Invitations = slices.DeleteFunc(facts.Invitations, byFormerFriend)
 	for _, invitation := range facts.Invitations {
-		v.open(&invitation)
+		v.openInvitation(&invitation)
 	}
 
 	admissions := facts.Admissions
@@ -112,17 +113,21 @@ func (v *Vault) rebuild() {
 		}
 	}
 
-	facts.Servers = slices.DeleteFunc(facts.Servers, func(s protocol.Server) bool { return !v.mayChoose(s.Signed.By) })
+	chosenByStranger := func(s protocol.Server) bool { return !v.mayChooseServer(s.Signed.By) }
+	facts.Servers = slices.DeleteFunc(facts.Servers, chosenByStranger)
 	facts.Votes = slices.DeleteFunc(facts.Votes, func(vote protocol.Vote) bool { return !v.mayVote(&vote) })
 }
 
+// AcceptExpired makes [Vault.Add] accept the admissions of expired invitations.
+const AcceptExpired = true
+
 // Add verifies items, and keeps those that are new and count. It reports whether there were any.
 //
-// An admission does not say when it was signed. So Add accepts one for an expired invitation only if late is
+// An admission does not say when it was signed. So Add accepts one for an expired invitation only if acceptExpired is
 // set: the items come from a friend or a server, who may have accepted it in time.
-func (v *Vault) Add(now time.Time, late bool, items ...protocol.Item) (changed bool) {
+func (v *Vault) Add(now time.Time, acceptExpired bool, items ...protocol.Item) (changed bool) {
 	for _, item := range items {
-		if v.addItem(item, now, late) {
+		if v.addItem(item, now, acceptExpired) {
 			changed = true
 		}
 	}
@@ -130,7 +135,7 @@ func (v *Vault) Add(now time.Time, late bool, items ...protocol.Item) (changed b
 }
 
 // addItem takes the lock for one item only, so that a stranger's false items do not delay other requests.
-func (v *Vault) addItem(item protocol.Item, now time.Time, late bool) bool {
+func (v *Vault) addItem(item protocol.Item, now time.Time, acceptExpired bool) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	switch {
@@ -139,7 +144,7 @@ func (v *Vault) addItem(item protocol.Item, now time.Time, late bool) bool {
 	case item.Invitation != nil:
 		return v.addInvitation(item.Invitation)
 	case item.Admission != nil:
-		return v.addAdmission(item.Admission, now, late)
+		return v.addAdmission(item.Admission, now, acceptExpired)
 	case item.Server != nil:
 		return v.addServer(item.Server)
 	case item.Vote != nil:
@@ -161,7 +166,7 @@ func signedBy(s *protocol.SignedMembership) func(protocol.PublicKey) bool {
 func (v *Vault) addMembership(signed *protocol.SignedMembership) bool {
 	present := v.membership()
 	next := &signed.Membership
-	if next.Vault != present.Vault || !inRange(next, present) || !next.Valid() {
+	if next.Vault != present.Vault || !numberInRange(next, present) || !next.Valid() {
 		return false
 	}
 
@@ -253,7 +258,7 @@ func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 	}
 
 	v.facts.Invitations = append(v.facts.Invitations, *i)
-	v.open(i)
+	v.openInvitation(i)
 
 	// A removal ends the friend's older invitations for this name, and the admissions that come from them.
 	if i.IsRemoval() {
@@ -262,9 +267,9 @@ func (v *Vault) addInvitation(i *protocol.Invitation) bool {
 	return true
 }
 
-// open lets an invitation admit keys, unless its friend has removed the name since. The invitation is then called open,
-// even after it has been used or has expired.
-func (v *Vault) open(i *protocol.Invitation) {
+// openInvitation lets an invitation admit keys, unless its friend has removed the name since. The invitation is then
+// called open, even after it has been used or has expired.
+func (v *Vault) openInvitation(i *protocol.Invitation) {
 	_, keyIsTaken := v.roots[i.Key]
 	if keyIsTaken || i.IsRemoval() {
 		return
@@ -280,15 +285,16 @@ func (v *Vault) open(i *protocol.Invitation) {
 	v.users[i.Key] = nil
 }
 
-// addAdmission keeps a valid admission that is new, and reports whether it has done so. [Vault.Add] explains late.
-func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, late bool) bool {
+// addAdmission keeps a valid admission that is new, and reports whether it has done so. [Vault.Add] explains
+// acceptExpired.
+func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, acceptExpired bool) bool {
 	if !v.mayAdmit(a) {
 		return false
 	}
 
 	_, byInvitation := v.users[a.Signed.By]
 	inTime := func(i protocol.Invitation) bool { return i.Key == a.Signed.By && now.Before(i.Expires()) }
-	if byInvitation && !late && !slices.ContainsFunc(v.facts.Invitations, inTime) {
+	if byInvitation && !acceptExpired && !slices.ContainsFunc(v.facts.Invitations, inTime) {
 		return false
 	}
 	if !a.Verify(v.membership().Vault) {
@@ -356,8 +362,8 @@ func (v *Vault) mayVote(vote *protocol.Vote) bool {
 	return slices.Contains(v.users[vote.InvitationKey], vote.Friend) && slices.ContainsFunc(v.facts.Invitations, isOwn)
 }
 
-// mayChoose reports whether a key may choose a server: it is in the membership, or has used an invitation.
-func (v *Vault) mayChoose(key protocol.PublicKey) bool { return v.name(key) != "" }
+// mayChooseServer reports whether a key may choose a server: it is in the membership, or has used an invitation.
+func (v *Vault) mayChooseServer(key protocol.PublicKey) bool { return v.name(key) != "" }
 
 // name returns the name of a key in the membership, or in the newest invitation that it has used. It is "" for other
 // keys.
@@ -383,7 +389,7 @@ func (v *Vault) addServer(s *protocol.Server) bool {
 	if old != nil && !supersedes(s, old) {
 		return false
 	}
-	if !v.mayChoose(s.Signed.By) || !s.Verify(v.membership().Vault) {
+	if !v.mayChooseServer(s.Signed.By) || !s.Verify(v.membership().Vault) {
 		return false
 	}
 

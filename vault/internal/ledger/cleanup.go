@@ -86,7 +86,7 @@ func (l *Ledger) cleanUpAccount(ctx context.Context, id protocol.AccountID) erro
 	}
 
 	for _, key := range keys {
-		named := v.names(key)
+		named := v.recordNames(key)
 		if l.rules.Keeps(v.Account, key.Number, named) {
 			continue
 		}
@@ -111,8 +111,8 @@ func (l *Ledger) destroySpentKey(ctx context.Context, id protocol.AccountID, v *
 	if err != nil && !errors.Is(err, ErrKeyLost) {
 		return err
 	}
-	due, err := l.retire(id, v, unwritten)
-	if err != nil || !due {
+	mustDestroy, err := l.retire(id, v, unwritten)
+	if err != nil || !mustDestroy {
 		return err
 	}
 
@@ -148,10 +148,9 @@ func (l *Ledger) answerAll(ctx context.Context, id protocol.AccountID, v *view, 
 
 // retire prepares the destruction of a spent key. It writes the answers to the ledger, unless unwritten is nil, and
 // marks the key as lost. So an owner who clears the guesses later learns that the key is gone, and renews the record.
-//
-// due reports whether the caller must destroy the key. It is false if the owner has sent a new record, card or reset
-// since v was read.
-func (l *Ledger) retire(id protocol.AccountID, v *view, unwritten *answers) (due bool, err error) {
+// mustDestroy reports whether the caller must destroy the key. It is false if the owner has sent a new record, card or
+// reset since v was read.
+func (l *Ledger) retire(id protocol.AccountID, v *view, unwritten *answers) (mustDestroy bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.accounts[id].Numbers.At() != v.Numbers.At() {
@@ -159,7 +158,7 @@ func (l *Ledger) retire(id protocol.AccountID, v *view, unwritten *answers) (due
 	}
 
 	if unwritten != nil {
-		if err := l.judge(&entry{Answers: unwritten}); err != nil {
+		if err := l.applyAndAppend(&entry{Answers: unwritten}); err != nil {
 			return false, err
 		}
 	}

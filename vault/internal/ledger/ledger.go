@@ -97,7 +97,7 @@ func Open(dir string, keys Keys, now func() time.Time) (*Ledger, error) {
 		cards:    make(map[uint64]int64),
 		seed:     maphash.MakeSeed(),
 	}
-	l.rules.Verify = new(verified).verify
+	l.rules.Verify = new(signatureCache).verify
 
 	file, err := openFile(filepath.Join(dir, "ledger"), l.replay)
 	if err != nil {
@@ -224,8 +224,8 @@ func (l *Ledger) Put(p *protocol.Puts) (changed bool, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	stored := l.accounts[p.Owner.AccountID()]
-	if stored != nil && len(p.Parts) > stored.left(l.now()) {
-		return false, errChanges
+	if stored != nil && len(p.Parts) > stored.changesLeft(l.now()) {
+		return false, errDailyLimit
 	}
 
 	before := l.file.next()
@@ -248,34 +248,34 @@ func (l *Ledger) Apply(entries []*protocol.Puts) error {
 	return l.sync()
 }
 
-// judgeAll judges the parts, and then the guesses. It ignores what an honest sender never sends, because the ledger is
-// locked while it verifies signatures.
+// judgeAll judges the parts, and then the guesses. It looks at no more of them than an account can have, because the
+// ledger is locked while it verifies signatures.
 func (l *Ledger) judgeAll(p *protocol.Puts) error {
 	id := p.Owner.AccountID()
 	for _, part := range p.Parts[:min(len(p.Parts), protocol.Kinds)] {
 		// The quota applies here, too, because a hostile server writes to the log directly.
-		if stored := l.accounts[id]; stored != nil && stored.left(l.now()) == 0 {
+		if stored := l.accounts[id]; stored != nil && stored.changesLeft(l.now()) == 0 {
 			break
 		}
-		if err := l.judge(&entry{Put: &protocol.Put{Owner: p.Owner, Part: part}}); err != nil {
+		if err := l.applyAndAppend(&entry{Put: &protocol.Put{Owner: p.Owner, Part: part}}); err != nil {
 			return err
 		}
 	}
 
 	for _, g := range p.Guesses[:min(len(p.Guesses), protocol.Budget)] {
-		// Otherwise, the owner of any account could sign this guess.
+		// Skip guesses for other accounts, because the signature of this owner must not vouch for them.
 		if g.Account != id {
 			continue
 		}
-		if err := l.judge(&entry{Guess: &g}); err != nil {
+		if err := l.applyAndAppend(&entry{Guess: &g}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// judge applies an entry, and appends it to the file if it is accepted. A refused entry is no error.
-func (l *Ledger) judge(e *entry) error {
+// applyAndAppend applies an entry, and appends it to the file if it is accepted. A refused entry is no error.
+func (l *Ledger) applyAndAppend(e *entry) error {
 	if l.file.err != nil {
 		return l.file.err
 	}
@@ -284,7 +284,7 @@ func (l *Ledger) judge(e *entry) error {
 	}
 
 	if e.Put != nil {
-		l.accounts[e.Put.Owner.AccountID()].take(l.now())
+		l.accounts[e.Put.Owner.AccountID()].takeChange(l.now())
 	}
 	l.file.append(protocol.Encode(e))
 	return nil
@@ -364,7 +364,7 @@ func (l *Ledger) evaluateGuess(ctx context.Context, g *protocol.Guess) (none pro
 		return none, ErrKeyLost
 	}
 
-	key, err := l.key(g.Account, v)
+	key, err := l.currentKey(g.Account, v)
 	if err != nil {
 		return none, err
 	}
@@ -419,7 +419,7 @@ func (l *Ledger) isLost(id protocol.AccountID, v *view) bool {
 }
 
 // hasKey reports whether this server has the key that the record names. To find out whether the HSM can use the key, it
-// evaluates the element of the owner's key request again. An error that may pass does not count as a loss.
+// evaluates the element of the owner's key request again. A temporary error does not count as a loss.
 //
 // Any stranger can cause such tests, so their rate is limited. Without a test, hasKey trusts the key file.
 func (l *Ledger) hasKey(ctx context.Context, id protocol.AccountID, v *view) bool {
@@ -428,7 +428,7 @@ func (l *Ledger) hasKey(ctx context.Context, id protocol.AccountID, v *view) boo
 		return false
 	}
 
-	key, err := l.key(id, v)
+	key, err := l.currentKey(id, v)
 	if err != nil {
 		return !errors.Is(err, ErrKeyLost)
 	}
@@ -445,7 +445,7 @@ func (l *Ledger) hasKey(ctx context.Context, id protocol.AccountID, v *view) boo
 	defer unlock()
 
 	// The key may have been destroyed meanwhile.
-	key, err = l.key(id, v)
+	key, err = l.currentKey(id, v)
 	if err != nil {
 		return !errors.Is(err, ErrKeyLost)
 	}
@@ -488,7 +488,7 @@ func (l *Ledger) view(id protocol.AccountID) (*view, error) {
 	v := &view{Account: stored.Account, record: record}
 
 	if stored.answers != 0 {
-		e, err := l.read(stored.answers)
+		e, err := l.entryAt(stored.answers)
 		if err != nil {
 			return nil, err
 		}
@@ -502,7 +502,7 @@ func (l *Ledger) readRecord(stored *storedAccount) (*protocol.Record, error) {
 	if stored.Numbers[protocol.KindRecord] == 0 {
 		return nil, nil
 	}
-	e, err := l.read(stored.parts[protocol.KindRecord])
+	e, err := l.entryAt(stored.parts[protocol.KindRecord])
 	if err != nil || len(e.Put.Part.Body) == 0 {
 		return nil, err
 	}
@@ -511,25 +511,25 @@ func (l *Ledger) readRecord(stored *storedAccount) (*protocol.Record, error) {
 	return record, protocol.DecodeOwn(e.Put.Part.Body, record)
 }
 
-// names reports whether the record of the account names the key.
-func (v *view) names(k Key) bool {
+// recordNames reports whether the record of the account names the key.
+func (v *view) recordNames(k Key) bool {
 	return v.record != nil && k.Number == v.Numbers[protocol.KindRecord] && v.record.NamesKey(k.Public)
 }
 
-// key returns this server's key that the record names, or [ErrKeyLost].
-func (l *Ledger) key(id protocol.AccountID, v *view) (Key, error) {
+// currentKey returns this server's key that the record names, or [ErrKeyLost].
+func (l *Ledger) currentKey(id protocol.AccountID, v *view) (Key, error) {
 	keys, err := l.keys.List(id)
 	if err != nil {
 		return Key{}, err
 	}
-	i := slices.IndexFunc(keys, v.names)
+	i := slices.IndexFunc(keys, v.recordNames)
 	if i < 0 {
 		return Key{}, ErrKeyLost
 	}
 	return keys[i], nil
 }
 
-func (l *Ledger) read(at int64) (*entry, error) {
+func (l *Ledger) entryAt(at int64) (*entry, error) {
 	payload, err := l.file.read(at)
 	if err != nil {
 		return nil, err
@@ -591,7 +591,7 @@ func (l *Ledger) keyForRequest(ctx context.Context, r *protocol.KeyRequest, curr
 		}
 	}
 	if !l.takeKeyQuota(id) {
-		return Key{}, errChanges
+		return Key{}, errDailyLimit
 	}
 
 	// The new key replaces the oldest key that no record names yet.

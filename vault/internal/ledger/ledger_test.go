@@ -456,7 +456,7 @@ func TestChangesOfADayAreLimited(t *testing.T) {
 
 	for n := 2; n <= maxNewKeys+1; n++ {
 		_, err := s.MakeKey(t.Context(), protocol.NewKeyRequest(o.key, [32]byte{}, 6, element()))
-		if refused := errors.Is(err, errChanges); refused != (n > maxNewKeys) {
+		if refused := errors.Is(err, errDailyLimit); refused != (n > maxNewKeys) {
 			t.Fatalf("key %d of a day: %v", n, err)
 		}
 	}

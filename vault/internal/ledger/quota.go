@@ -24,8 +24,8 @@ const (
 	maxNewKeys = 100
 )
 
-// errChanges means that the account has used up its changes or its new keys of this day.
-var errChanges = &protocol.Refusal{Reason: protocol.Busy, Seconds: 24 * 60 * 60}
+// errDailyLimit means that the account has used up its changes or its new keys of this day.
+var errDailyLimit = &protocol.Refusal{Reason: protocol.Busy, Seconds: 24 * 60 * 60}
 
 // advance clears the counts on a new day.
 func (q *quota) advance(now time.Time) {
@@ -34,15 +34,15 @@ func (q *quota) advance(now time.Time) {
 	}
 }
 
-// left returns how many parts the account may still accept today.
-func (q *quota) left(now time.Time) int {
+// changesLeft returns how many parts the account may still accept today.
+func (q *quota) changesLeft(now time.Time) int {
 	q.advance(now)
 	return maxChanges - int(q.changes)
 }
 
-// take counts an accepted part.
-func (q *quota) take(now time.Time) {
-	if q.left(now) > 0 {
+// takeChange counts an accepted part.
+func (q *quota) takeChange(now time.Time) {
+	if q.changesLeft(now) > 0 {
 		q.changes++
 	}
 }
@@ -94,9 +94,9 @@ func (c *evaluationCache) set(e evaluation, result protocol.Element) {
 	c.all[e] = result
 }
 
-// verified remembers guesses with the key that has signed them. A server verifies a guess before it adds it to the log,
-// and need not do so again when the log returns it.
-type verified [1 << 12]atomic.Pointer[signedGuess]
+// signatureCache remembers guesses with the key that has signed them. A server verifies a guess before it adds it to
+// the log, and need not do so again when the log returns it.
+type signatureCache [1 << 12]atomic.Pointer[signedGuess]
 
 type signedGuess struct {
 	guess protocol.Guess
@@ -104,7 +104,7 @@ type signedGuess struct {
 }
 
 // verify gives the same results as Standard.Verify.
-func (v *verified) verify(command any, key protocol.PublicKey) bool {
+func (v *signatureCache) verify(command any, key protocol.PublicKey) bool {
 	g, isGuess := command.(*protocol.Guess)
 	if !isGuess {
 		return Standard.Verify(command, key)

@@ -11,7 +11,7 @@ import (
 func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (_ *protocol.Contents, err error) {
 	id := r.Account
 	if r.Card != (protocol.PublicKey{}) {
-		id, err = l.find(r.Card)
+		id, err = l.accountOfCard(r.Card)
 		if err != nil {
 			return nil, err
 		}
@@ -28,9 +28,10 @@ func (l *Ledger) Read(ctx context.Context, r *protocol.Read) (_ *protocol.Conten
 	return &protocol.Contents{Owner: stored.Owner, Parts: stored.Parts, State: *state}, nil
 }
 
-// replaceCard replaces the old card of an account in the index of [Ledger.find]. oldAt and at are the offsets of the
-// two cards in the ledger's file.
+// replaceCard replaces the old card of an account in the index of [Ledger.accountOfCard]. oldAt and at are the offsets
+// of the two cards in the ledger's file.
 func (l *Ledger) replaceCard(old protocol.PublicKey, oldAt int64, card protocol.PublicKey, at int64) {
+	// Remove the old card, unless its hash leads to another account.
 	if hash := maphash.Comparable(l.seed, old); l.cards[hash] == oldAt {
 		delete(l.cards, hash)
 	}
@@ -42,15 +43,15 @@ func (l *Ledger) replaceCard(old protocol.PublicKey, oldAt int64, card protocol.
 	}
 }
 
-// find returns the account that has this card, or refuses with [protocol.Unknown].
-func (l *Ledger) find(cardKey protocol.PublicKey) (none protocol.AccountID, _ error) {
+// accountOfCard returns the account that has this card, or refuses with [protocol.Unknown].
+func (l *Ledger) accountOfCard(cardKey protocol.PublicKey) (none protocol.AccountID, _ error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	at, indexed := l.cards[maphash.Comparable(l.seed, cardKey)]
 	if !indexed {
 		return none, &protocol.Refusal{Reason: protocol.Unknown}
 	}
-	e, err := l.read(at)
+	e, err := l.entryAt(at)
 	if err != nil {
 		return none, err
 	}
@@ -86,7 +87,7 @@ func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol
 		if a.Numbers[kind] == 0 {
 			continue
 		}
-		e, err := l.read(a.parts[kind])
+		e, err := l.entryAt(a.parts[kind])
 		if err != nil {
 			return nil, err
 		}
