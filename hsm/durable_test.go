@@ -248,7 +248,7 @@ func TestDamageRefused(t *testing.T) {
 func partition(t *testing.T) func() Config {
 	t.Helper()
 	need.SoftHSM(t)
-	if err := (&Config{RunDir: t.TempDir()}).emptyCopy(); err != nil {
+	if err := (&Config{RunDir: t.TempDir()}).makeEmptyCopy(); err != nil {
 		t.Fatal(err)
 	}
 	lib := pkcs11.New(module)

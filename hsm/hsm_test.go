@@ -127,12 +127,13 @@ func TestVectors(t *testing.T) {
 	k := unhex("159749d750713afe245d2d39ccfaae8381c53ce92d098a9375ee70739c7ac0bf")
 	tok, r := open(t, provisioned(t)()), &wrappedKey{public: times(t, k, base)}
 	s := tok.session
-	h, err := s.lib.CreateObject(s.handle, append(accountKey(), attr(pkcs11.CKA_EC_PARAMS, oidP256), attr(pkcs11.CKA_VALUE, k)))
+	template := append(accountKeyTemplate(), attr(pkcs11.CKA_EC_PARAMS, oidP256), attr(pkcs11.CKA_VALUE, k))
+	h, err := s.lib.CreateObject(s.handle, template)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.wrapped, _ = s.wrap(h)
-	r.mac, _ = s.bind(anna, r)
+	r.mac, _ = s.blobMAC(anna, r)
 	for in, want := range map[string]string{
 		"03723a1e5c09b8b9c18d1dcbca29e8007e95f14f4732d9346d490ffc195110368d": "030de02ffec47a1fd53efcdd1c6faf5bdc270912b8749e783c7ca75bb412958832",
 		"03cc1df781f1c2240a64d1c297b3f3d16262ef5d4cf102734882675c26231b0838": "03a0395fe3828f2476ffcd1f4fe540e5a8489322d398be3c4e5a869db7fcb7c52c",

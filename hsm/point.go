@@ -48,7 +48,7 @@ type multiplier func(p *nistec.P256Point) ([]byte, error)
 // multiply computes k·b from x(k·b), x(k·(b+G)) and the public key k·G. Two points have the x coordinate x(k·b). The
 // right one is the point whose sum with the public key has the x coordinate x(k·(b+G)). If neither fits, the error is
 // errFault.
-func multiply(x multiplier, public, b *nistec.P256Point) (*nistec.P256Point, error) {
+func multiply(xOfProduct multiplier, public, b *nistec.P256Point) (*nistec.P256Point, error) {
 	// If b is G or -G, b+G may be the point at infinity, which tokens refuse. But then the result is known.
 	raw := b.Bytes()
 	if bytes.Equal(raw, generator) {
@@ -58,12 +58,12 @@ func multiply(x multiplier, public, b *nistec.P256Point) (*nistec.P256Point, err
 		return negate(public)
 	}
 
-	productX, err := x(b)
+	productX, err := xOfProduct(b)
 	if err != nil {
 		return nil, err
 	}
 	g := nistec.NewP256Point().SetGenerator()
-	wantSumX, err := x(nistec.NewP256Point().Add(b, g))
+	wantSumX, err := xOfProduct(nistec.NewP256Point().Add(b, g))
 	if err != nil {
 		return nil, err
 	}

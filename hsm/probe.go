@@ -17,7 +17,7 @@ import (
 // token may report an attribute without obeying it. If a step fails, the error is [ErrProbe].
 func (s *session) probe() error {
 	// A probe needs room for a key, but a full token must still answer. newKeyInside checks each key instead.
-	if s.inside() {
+	if s.keysStayInToken() {
 		return nil
 	}
 
@@ -63,8 +63,8 @@ func (s *session) tryEvaluate(key *wrappedKey) error {
 }
 
 // attack returns an error for each way in which the token would reveal the key of a blob.
-func (s *session) attack(r *wrappedKey) (found error) {
-	key, err := s.unwrap(r, unwrapped())
+func (s *session) attack(wrapped *wrappedKey) (found error) {
+	key, err := s.unwrap(wrapped, unwrappedKeyTemplate())
 	if err != nil {
 		return err
 	}
@@ -86,13 +86,14 @@ func (s *session) attack(r *wrappedKey) (found error) {
 
 	// The token must obey CKA_UNWRAP_TEMPLATE.
 	extractable := attr(pkcs11.CKA_EXTRACTABLE, true)
-	others := slices.DeleteFunc(unwrapped(), func(a *pkcs11.Attribute) bool { return a.Type == extractable.Type })
-	_, err = s.unwrap(r, append(others, extractable))
+	isExtractable := func(a *pkcs11.Attribute) bool { return a.Type == extractable.Type }
+	others := slices.DeleteFunc(unwrappedKeyTemplate(), isExtractable)
+	_, err = s.unwrap(wrapped, append(others, extractable))
 	mustRefuse("unwrap a blob as an extractable key", err)
 
 	// The value of a secret key that is not sensitive could be read.
 	for _, kind := range []uint{pkcs11.CKK_GENERIC_SECRET, pkcs11.CKK_AES} {
-		_, err = s.unwrap(r, attributes{
+		_, err = s.unwrap(wrapped, attributes{
 			attr(pkcs11.CKA_CLASS, pkcs11.CKO_SECRET_KEY), attr(pkcs11.CKA_KEY_TYPE, kind),
 			attr(pkcs11.CKA_TOKEN, false), attr(pkcs11.CKA_SENSITIVE, false), extractable,
 		})

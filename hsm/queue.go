@@ -59,14 +59,14 @@ func (q *Queue) Do(ctx context.Context, f func() error) error {
 	}
 }
 
-// Watch tests the device every few seconds, until ctx is done. The test is alive, or evaluate after a failed operation,
-// because a device may answer and still fail to use its keys.
+// Watch tests the device every few seconds, until ctx is done. It usually calls the cheap test alive. After a failed
+// operation, it calls evaluate instead, because a device may answer and still fail to use its keys.
 //
 // Watch returns an error if three tests in a row fail. Then end the process and start it again, because a call that
 // never returns cannot be stopped in another way.
 func (q *Queue) Watch(ctx context.Context, alive, evaluate func() error) error {
 	failures := 0
-	var worked int64
+	var workedBefore int64
 	for {
 		select {
 		case <-ctx.Done():
@@ -85,9 +85,9 @@ func (q *Queue) Watch(ctx context.Context, alive, evaluate func() error) error {
 		failures++
 
 		// A busy device may have no time for the test. That is no failure if other operations have succeeded meanwhile.
-		now := q.worked.Load()
-		busy := !hadTurn.Load() && now > worked
-		worked = now
+		workedNow := q.worked.Load()
+		busy := !hadTurn.Load() && workedNow > workedBefore
+		workedBefore = workedNow
 		if err == nil || busy {
 			failures = 0
 		}

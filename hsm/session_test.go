@@ -308,9 +308,9 @@ func TestWeakKeysRefused(t *testing.T) {
 	} {
 		tok := open(t, config())
 		err := tok.do(t.Context(), func(s *session) error {
-			as := wrapKey(s.kwp)
+			as := wrapKeyTemplate(s.kwp)
 			if weak == nil {
-				only, free := nested(pkcs11.CKA_UNWRAP_TEMPLATE, unwrapped())
+				only, free := nested(pkcs11.CKA_UNWRAP_TEMPLATE, unwrappedKeyTemplate())
 				defer free()
 				as = append(as, only)
 			} else {
@@ -320,7 +320,7 @@ func TestWeakKeysRefused(t *testing.T) {
 			if err != nil {
 				return err
 			}
-			err = s.checkKey(h, wrapKey(s.kwp))
+			err = s.checkKey(h, wrapKeyTemplate(s.kwp))
 			if name == "no unwrap template" { // the attribute cannot be read back, so the probe must find this
 				if err != nil {
 					return err

@@ -36,9 +36,9 @@ func mechanism(kind uint, param any) []*pkcs11.Mechanism {
 	return []*pkcs11.Mechanism{pkcs11.NewMechanism(kind, param)}
 }
 
-// uses returns attributes that allow only the given uses of a key. They deny every other use by name, because SoftHSM
-// allows each use that a template leaves out.
-func uses(class uint, allowed ...uint) attributes {
+// onlyUses returns attributes that allow only the given uses of a key. They deny every other use by name, because
+// SoftHSM allows each use that a template leaves out.
+func onlyUses(class uint, allowed ...uint) attributes {
 	var all []uint
 	switch class {
 	case pkcs11.CKO_PRIVATE_KEY:
@@ -59,10 +59,10 @@ func uses(class uint, allowed ...uint) attributes {
 	return template
 }
 
-// tokenKey is the template of a secret key of 32 bytes that cannot leave the
+// tokenKeyTemplate is the template of a secret key of 32 bytes that cannot leave the
 // token, cannot be changed or copied, and serves one mechanism.
-func tokenKey(label string, kind, mech uint, allowed ...uint) attributes {
-	return append(uses(pkcs11.CKO_SECRET_KEY, allowed...),
+func tokenKeyTemplate(label string, kind, mech uint, allowed ...uint) attributes {
+	return append(onlyUses(pkcs11.CKO_SECRET_KEY, allowed...),
 		attr(pkcs11.CKA_CLASS, pkcs11.CKO_SECRET_KEY), attr(pkcs11.CKA_KEY_TYPE, kind), attr(pkcs11.CKA_LABEL, label),
 		attr(pkcs11.CKA_TOKEN, true), attr(pkcs11.CKA_PRIVATE, true),
 		attr(pkcs11.CKA_SENSITIVE, true), attr(pkcs11.CKA_EXTRACTABLE, false),
@@ -70,24 +70,24 @@ func tokenKey(label string, kind, mech uint, allowed ...uint) attributes {
 		attr(pkcs11.CKA_ALLOWED_MECHANISMS, attr(0, mech).Value), attr(pkcs11.CKA_VALUE_LEN, 32))
 }
 
-// publicKey is the template of the public key of a pair. The token does not use it.
-func publicKey() attributes {
-	return append(uses(pkcs11.CKO_PUBLIC_KEY),
+// publicKeyTemplate is the template of the public key of a pair. The token does not use it.
+func publicKeyTemplate() attributes {
+	return append(onlyUses(pkcs11.CKO_PUBLIC_KEY),
 		attr(pkcs11.CKA_CLASS, pkcs11.CKO_PUBLIC_KEY), attr(pkcs11.CKA_KEY_TYPE, pkcs11.CKK_EC),
 		attr(pkcs11.CKA_TOKEN, false), attr(pkcs11.CKA_PRIVATE, false), attr(pkcs11.CKA_EC_PARAMS, oidP256))
 }
 
-// accountKey is the template of a new private key. The key is extractable, so that the token can wrap it.
-func accountKey() attributes {
-	return append(uses(pkcs11.CKO_PRIVATE_KEY, pkcs11.CKA_DERIVE),
+// accountKeyTemplate is the template of a new private key. The key is extractable, so that the token can wrap it.
+func accountKeyTemplate() attributes {
+	return append(onlyUses(pkcs11.CKO_PRIVATE_KEY, pkcs11.CKA_DERIVE),
 		attr(pkcs11.CKA_CLASS, pkcs11.CKO_PRIVATE_KEY), attr(pkcs11.CKA_KEY_TYPE, pkcs11.CKK_EC),
 		attr(pkcs11.CKA_TOKEN, false), attr(pkcs11.CKA_PRIVATE, true),
 		attr(pkcs11.CKA_SENSITIVE, true), attr(pkcs11.CKA_EXTRACTABLE, true))
 }
 
-// unwrapped is the only template that a blob can be unwrapped with. It is the CKA_UNWRAP_TEMPLATE of the wrapping
-// key. SoftHSM also needs these attributes in each call.
-func unwrapped() attributes {
+// unwrappedKeyTemplate is the only template that a blob can be unwrapped with. It is the CKA_UNWRAP_TEMPLATE of the
+// wrapping key. SoftHSM also needs these attributes in each call.
+func unwrappedKeyTemplate() attributes {
 	return attributes{
 		attr(pkcs11.CKA_CLASS, pkcs11.CKO_PRIVATE_KEY), attr(pkcs11.CKA_KEY_TYPE, pkcs11.CKK_EC),
 		attr(pkcs11.CKA_TOKEN, false), attr(pkcs11.CKA_SENSITIVE, true), attr(pkcs11.CKA_EXTRACTABLE, false),
@@ -95,9 +95,9 @@ func unwrapped() attributes {
 	}
 }
 
-// derived is the template of the x coordinate that ECDH returns. This package reads the value. CKA_CHECK_VALUE is
-// empty, so that SoftHSM does not compute it.
-func derived() attributes {
+// derivedValueTemplate is the template of the x coordinate that ECDH returns. This package reads the value.
+// CKA_CHECK_VALUE is empty, so that SoftHSM does not compute it.
+func derivedValueTemplate() attributes {
 	return attributes{
 		attr(pkcs11.CKA_CLASS, pkcs11.CKO_SECRET_KEY), attr(pkcs11.CKA_KEY_TYPE, pkcs11.CKK_GENERIC_SECRET),
 		attr(pkcs11.CKA_TOKEN, false), attr(pkcs11.CKA_PRIVATE, true),

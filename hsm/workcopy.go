@@ -25,8 +25,8 @@ func (c *Config) copyDir() string { return filepath.Join(c.RunDir, "token.copy")
 
 func (c *Config) tokensDir() string { return filepath.Join(c.copyDir(), "tokens") }
 
-// emptyCopy makes an empty copy, and points SoftHSM to it with an environment variable.
-func (c *Config) emptyCopy() error {
+// makeEmptyCopy makes an empty copy, and points SoftHSM to it with an environment variable.
+func (c *Config) makeEmptyCopy() error {
 	if strings.ContainsAny(c.copyDir(), "=#\r\n") {
 		return fmt.Errorf("hsm: SoftHSM cannot read the folder name %q in its configuration", c.copyDir())
 	}
@@ -69,7 +69,7 @@ func (c *Config) fillCopy() error {
 	}
 	defer files.Close()
 
-	if err := c.emptyCopy(); err != nil {
+	if err := c.makeEmptyCopy(); err != nil {
 		return err
 	}
 	if err := os.CopyFS(c.tokensDir(), files); err != nil {
@@ -78,8 +78,8 @@ func (c *Config) fillCopy() error {
 	return nil
 }
 
-// keepCopy makes the files of a new token durable.
-func (c *Config) keepCopy() error {
+// saveCopy makes the files of a new token durable.
+func (c *Config) saveCopy() error {
 	var b bytes.Buffer
 	files := zip.NewWriter(&b)
 	if err := errors.Join(files.AddFS(os.DirFS(c.tokensDir())), files.Close()); err != nil {

@@ -14,7 +14,7 @@ import (
 // wrappedKey is the blob of a key outside the token. The server stores its fields one after the other.
 type wrappedKey struct {
 	public  [33]byte // compressed
-	mac     [32]byte // see [session.bind]
+	mac     [32]byte // see [session.blobMAC]
 	wrapped []byte
 }
 
@@ -22,9 +22,9 @@ const wrappedAt = 33 + 32
 
 func (k *wrappedKey) bytes() []byte { return slices.Concat(k.public[:], k.mac[:], k.wrapped) }
 
-// bind returns the MAC of key for owner. Without it, an attacker who can write to the server's disk could move a
+// blobMAC returns the MAC of key for owner. Without it, an attacker who can write to the server's disk could move a
 // victim's blob to an account of his own and guess there.
-func (s *session) bind(owner []byte, key *wrappedKey) (mac [32]byte, err error) {
+func (s *session) blobMAC(owner []byte, key *wrappedKey) (mac [32]byte, err error) {
 	if err := s.lib.SignInit(s.handle, mechanism(pkcs11.CKM_SHA256_HMAC, nil), s.macKey); err != nil {
 		return mac, fmt.Errorf("hsm: making a MAC: %w", err)
 	}
@@ -40,8 +40,8 @@ func (s *session) bind(owner []byte, key *wrappedKey) (mac [32]byte, err error) 
 	return [32]byte(signed), nil
 }
 
-// verify reads a blob. It returns [ErrBlob] unless this token made the blob for owner.
-func (s *session) verify(owner, blob []byte) (*wrappedKey, error) {
+// verifyBlob reads a blob. It returns [ErrBlob] unless this token made the blob for owner.
+func (s *session) verifyBlob(owner, blob []byte) (*wrappedKey, error) {
 	if len(blob) < wrappedAt {
 		return nil, ErrBlob
 	}
@@ -49,7 +49,7 @@ func (s *session) verify(owner, blob []byte) (*wrappedKey, error) {
 	// Each conversion to an array takes only the first bytes of the slice.
 	key := &wrappedKey{public: [33]byte(blob), mac: [32]byte(blob[33:]), wrapped: blob[wrappedAt:]}
 
-	want, err := s.bind(owner, key)
+	want, err := s.blobMAC(owner, key)
 	if err != nil {
 		return nil, err
 	}

@@ -79,7 +79,7 @@ func (t *Token) NewKey(ctx context.Context, owner []byte) (blob []byte, public [
 // Evaluate returns k·blinded for the key k in blob. This token must have made the blob for owner. Errors:
 // [hsm.ErrPoint], [hsm.ErrBlob], [hsm.ErrUnavailable].
 func (t *Token) Evaluate(ctx context.Context, owner, blob []byte, blinded [33]byte) (evaluated [33]byte, err error) {
-	point, err := expand(blinded)
+	point, err := decompress(blinded)
 	if err != nil {
 		return evaluated, err
 	}
@@ -142,8 +142,8 @@ func (t *Token) load(blob []byte) (*tpm2.LoadResponse, error) {
 // Destroy does nothing, because the TPM stores no keys.
 func (*Token) Destroy(context.Context, []byte, []byte) error { return nil }
 
-// expand decodes a compressed point. Points off the curve must not reach the TPM.
-func expand(compressed [33]byte) (tpm2.TPMSECCPoint, error) {
+// decompress decodes a compressed point. Points off the curve must not reach the TPM.
+func decompress(compressed [33]byte) (tpm2.TPMSECCPoint, error) {
 	point, err := nistec.NewP256Point().SetBytes(compressed[:])
 	if err != nil {
 		return tpm2.TPMSECCPoint{}, hsm.ErrPoint

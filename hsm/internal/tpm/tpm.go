@@ -42,7 +42,7 @@ func (*Token) Format(f fmt.State, _ rune) { io.WriteString(f, "tpm.Token(hidden)
 // this TPM and this PIN.
 func Open(path string, pin hsm.PIN) (*Token, error) {
 	t := &Token{path: path, secret: sha256.Sum256(pin), queue: hsm.NewQueue()}
-	if err := t.do(context.Background(), t.alive); err != nil {
+	if err := t.do(context.Background(), t.checkParentKey); err != nil {
 		return nil, err
 	}
 	return t, nil
@@ -79,7 +79,7 @@ func (t *Token) runOnce(f func() error) error {
 	// The result is void if f has used the parent key of another program.
 	err := f()
 	if !isTPMError(err) {
-		err = cmp.Or(t.alive(), err)
+		err = cmp.Or(t.checkParentKey(), err)
 	}
 	if isTPMError(err) {
 		return errors.Join(err, t.disconnect())
@@ -153,9 +153,9 @@ func (t *Token) disconnect() error {
 	return device.Close()
 }
 
-// alive returns an error if the TPM does not work. Without the kernel's resource manager, another program can also put
-// its own key at the handle of the parent.
-func (t *Token) alive() error {
+// checkParentKey returns an error if the TPM does not work. Without the kernel's resource manager, another program can
+// also put its own key at the handle of the parent.
+func (t *Token) checkParentKey() error {
 	parent, err := tpm2.ReadPublic{ObjectHandle: t.parent.Handle}.Execute(t.device)
 	if err != nil {
 		return fmt.Errorf("tpm: reading the parent key: %w", err)
@@ -168,7 +168,7 @@ func (t *Token) alive() error {
 
 // Watch tests the TPM until ctx is done. See [hsm.Queue.Watch] for its error.
 func (t *Token) Watch(ctx context.Context, sample hsm.Sample) error {
-	point, err := expand(sample.Point)
+	point, err := decompress(sample.Point)
 	if err != nil {
 		return err
 	}
@@ -177,7 +177,8 @@ func (t *Token) Watch(ctx context.Context, sample hsm.Sample) error {
 		return err
 	}
 
-	return t.queue.Watch(ctx, func() error { return t.retry(t.alive) }, func() error { return t.retry(evaluate) })
+	alive := func() error { return t.retry(t.checkParentKey) }
+	return t.queue.Watch(ctx, alive, func() error { return t.retry(evaluate) })
 }
 
 // Close waits for the running operation, and disconnects. Closing twice is no error.
