@@ -35,7 +35,7 @@ func (l *Log) Propose(ctx context.Context, command []byte) error {
 		// A leader appends its commands itself. A follower only waits here: [transport.deliver] gives its commands to
 		// the leader, in the reply to the next append.
 		if l.raft.State() == raft.Leader {
-			l.order(l.due())
+			l.appendIfLeader(l.takeDueCommands())
 		}
 
 		select {
@@ -99,9 +99,9 @@ func (l *Log) apply(commands [][]byte, index uint64) {
 	}
 }
 
-// due returns the waiting commands that were never sent to a leader, or not within resendAfter. It returns at most
-// maxEntries, and marks them as sent.
-func (l *Log) due() (commands [][]byte) {
+// takeDueCommands returns the waiting commands that were never sent to a leader, or not within resendAfter. It returns
+// at most maxEntries, and marks them as sent.
+func (l *Log) takeDueCommands() (commands [][]byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
@@ -114,8 +114,8 @@ func (l *Log) due() (commands [][]byte) {
 	return commands
 }
 
-// order appends commands if this member leads. Members learn the result when they apply them.
-func (l *Log) order(commands [][]byte) {
+// appendIfLeader appends commands if this member leads. Members learn the result when they apply them.
+func (l *Log) appendIfLeader(commands [][]byte) {
 	for _, c := range commands {
 		if len(c) <= MaxCommand {
 			l.raft.Apply(c, 0)

@@ -25,10 +25,10 @@ import (
 //
 // After a failed write, the content of the file is unknown. So the first failure ends the log.
 type store struct {
-	log  *Log
-	file *os.File // only raft's main loop writes
-	size int      // of the changes in the file; zeros may follow
-	end  int      // size of the file
+	log      *Log
+	file     *os.File // only raft's main loop writes
+	size     int      // of the changes in the file; zeros may follow
+	fileSize int      // size of the file
 
 	mu      sync.RWMutex
 	entries []span // beginning with index 1
@@ -147,9 +147,9 @@ func (s *store) appendToFile(c *change) (body []byte, err error) {
 	b = append(b, body...)
 
 	// The file grows ahead, because a sync is much faster if its size stays the same.
-	if s.size+len(b) > s.end {
+	if s.size+len(b) > s.fileSize {
 		b = append(b, make([]byte, 256<<10)...)
-		s.end = s.size + len(b)
+		s.fileSize = s.size + len(b)
 	}
 
 	_, err = s.file.WriteAt(b, int64(s.size))

@@ -153,7 +153,7 @@ func (t *transport) deliver(request raft.WithRPCHeader) (*reply, error) {
 	encoded, err := cbor.Marshal(result.Response)
 	answer := &reply{Raft: encoded}
 	if appended, ok := result.Response.(*raft.AppendEntriesResponse); ok && appended.Success {
-		answer.Commands = t.log.due()
+		answer.Commands = t.log.takeDueCommands()
 	}
 	return answer, cmp.Or(result.Error, err)
 }
@@ -184,7 +184,7 @@ func (t *transport) ask(to raft.ServerID, m *message, response any, term *uint64
 	}
 
 	<-t.log.started
-	t.log.order(answer.Commands)
+	t.log.appendIfLeader(answer.Commands)
 	return checkTerm(*term)
 }
 
