@@ -58,7 +58,7 @@ func NewKitWithID(key seal.Key, id []byte) *Kit {
 	raw := key.Bytes()
 	for _, people := range [][2]int{{1, 2}, {1, 3}, {2, 3}} {
 		// The nonce can be zero, because the key of a pair encrypts only this one message.
-		i, gcm := k.pair(k.Sheet(key, people[0]), k.Sheet(key, people[1]))
+		i, gcm := k.pairCipher(k.Sheet(key, people[0]), k.Sheet(key, people[1]))
 		k.Keys[i] = gcm.Seal(nil, make([]byte, gcm.NonceSize()), raw[:], nil)
 	}
 	return k
@@ -73,18 +73,18 @@ func (k *Kit) Sheet(key seal.Key, person int) (s HeirSheet) {
 	for i := range s[1:] {
 		s[i+1] = binary.BigEndian.Uint16(secret[2*i:])
 	}
-	s[0] = k.first(person, secret)
+	s[0] = k.firstNumber(person, secret)
 	return s
 }
 
-// first returns the value of number 1: the person in two bits, and then the checksum of the secret.
-func (k *Kit) first(person int, secret []byte) uint16 {
+// firstNumber returns the value of number 1: the person in two bits, and then the checksum of the secret.
+func (k *Kit) firstNumber(person int, secret []byte) uint16 {
 	sum := binary.BigEndian.Uint16(k.derive(secret, 2, "check v1 %d", person))
 	return uint16(person)<<checksumBits | sum>>(16-checksumBits)
 }
 
-// pair returns the index in k.Keys and the cipher for the sheets of two different people.
-func (k *Kit) pair(a, b HeirSheet) (int, cipher.AEAD) {
+// pairCipher returns the index in k.Keys and the cipher for the sheets of two different people.
+func (k *Kit) pairCipher(a, b HeirSheet) (int, cipher.AEAD) {
 	if a.Person() > b.Person() {
 		a, b = b, a
 	}
@@ -185,7 +185,7 @@ var errNoPair = errhint.With(errors.New("these two sheets do not belong together
 // Check returns an error with a hint if s belongs to none of the kits.
 func (kits Kits) Check(s HeirSheet) error {
 	for _, m := range kits {
-		if s[0] == m.Kit.first(s.Person(), s.secret()) {
+		if s[0] == m.Kit.firstNumber(s.Person(), s.secret()) {
 			return nil
 		}
 	}
@@ -204,7 +204,7 @@ func (kits Kits) Open(a, b HeirSheet) (seal.Key, error) {
 	}
 
 	for _, m := range kits {
-		i, gcm := m.Kit.pair(a, b)
+		i, gcm := m.Kit.pairCipher(a, b)
 		if raw, err := gcm.Open(nil, make([]byte, gcm.NonceSize()), m.Kit.Keys[i], nil); err == nil {
 			return seal.KeyFromBytes(raw)
 		}
@@ -214,7 +214,7 @@ func (kits Kits) Open(a, b HeirSheet) (seal.Key, error) {
 
 // removeKit makes the repository of keys at the target b refuse its sheets.
 func removeKit(ctx context.Context, b upstream.Backend, keys *seal.Keys) error {
-	copies, err := profiles(ctx, b, keys.RepositoryID())
+	copies, err := readProfiles(ctx, b, keys.RepositoryID())
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func TestOneSheetOpensNothing(t *testing.T) {
 				t.Errorf("sheets %d and %d: %v", a, b, err)
 			}
 			renamed := x
-			renamed[0] = k.first(b%Heirs+1, x.secret())
+			renamed[0] = k.firstNumber(b%Heirs+1, x.secret())
 			for _, pair := range [][2]HeirSheet{{x, old.Sheet(key, b)}, {old.Sheet(key, a), old.Sheet(key, b)}, {x, renamed}, {x, {y[0]}}} {
 				if _, err := kits.Open(pair[0], pair[1]); err == nil {
 					t.Errorf("%v open the key", pair)

@@ -183,10 +183,16 @@ func (r *Ring) change(fn func(*State) error) error {
 
 // Begin gives keys to a machine that is being set up. p describes the first, which is the newest. An interrupted setup
 // may have left one of the keys. Any other key is an error, because backups may need it.
-func (r *Ring) Begin(p Profile, keys ...seal.Key) error { return r.begin(p, keys, false) }
+func (r *Ring) Begin(p Profile, keys ...seal.Key) error {
+	const recovering = false
+	return r.begin(p, keys, recovering)
+}
 
 // BeginRecovery is like [Ring.Begin], but the state is Recovering until [Ring.EndRecovery].
-func (r *Ring) BeginRecovery(p Profile, keys ...seal.Key) error { return r.begin(p, keys, true) }
+func (r *Ring) BeginRecovery(p Profile, keys ...seal.Key) error {
+	const recovering = true
+	return r.begin(p, keys, recovering)
+}
 
 // EndRecovery records that the machine uses the keys of its recovery.
 func (r *Ring) EndRecovery() error {
@@ -274,7 +280,7 @@ func (r *Ring) UseNext(key seal.Key, host string, ways ...Method) error {
 		}
 
 		// The new profile must be the newest even if the clock is wrong, because a recovery tries the newest card first.
-		created := after(time.Now(), s.Profile.Created)
+		created := nowButAfter(time.Now(), s.Profile.Created)
 		target := s.Own[0].Keys(s.Profile.Repository).Target()
 		profile := NewProfile(key.Repository(target), host, created, ways...)
 		*s = State{Own: Union(s.Next, s.All()...), Profile: profile, Aside: s.Aside}
@@ -282,12 +288,14 @@ func (r *Ring) UseNext(key seal.Key, host string, ways ...Method) error {
 	})
 }
 
-// Enter adds keys that the user has entered: a result of [Reach], whose first key p describes. If they contain the
-// newest key of this machine, the first one replaces it. Otherwise, they are only for reading, because a thief may have
-// them.
+// Enter adds keys that the user has entered. keys is a result of [Reach]: the entered key, which p describes, and then
+// its older keys.
+//
+// If the newest key of this machine is among the older keys, the entered key becomes the newest. Otherwise, the keys
+// are only for reading, because a thief may have them.
 func (r *Ring) Enter(p Profile, keys []seal.Key) error {
 	return r.change(func(s *State) error {
-		// An unfinished key must not open a newer one.
+		// Drop the unused key from [Ring.Next]. Once in use, it would open the entered keys, which may be newer.
 		s.Next = nil
 
 		replacesOurs := slices.ContainsFunc(keys[1:], s.Own[0].Equal)

@@ -51,8 +51,8 @@ func put(ctx context.Context, b upstream.Backend, name string, data []byte, o up
 	return nil
 }
 
-// names returns the first n names of [upstream.Backend.List].
-func names(ctx context.Context, b upstream.Backend, prefix, after string, n int) (all []string, err error) {
+// listNames returns the first n names of [upstream.Backend.List].
+func listNames(ctx context.Context, b upstream.Backend, prefix, after string, n int) (all []string, err error) {
 	enough := errors.New("enough names")
 	err = b.List(ctx, prefix, after, func(i upstream.Info) error {
 		all = append(all, i.Name)

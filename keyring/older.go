@@ -66,19 +66,19 @@ func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.ID) (Pr
 func storeOlder(ctx context.Context, b upstream.Backend, newest *seal.Keys, older seal.Key, age int) error {
 	name := olderFolder + older.Repository(newest.Target()).RepositoryID().String()
 	raw := older.Bytes()
-	return keepSealed(ctx, b, newest, name, append([]byte{byte(age)}, raw[:]...))
+	return ensureSealed(ctx, b, newest, name, append([]byte{byte(age)}, raw[:]...))
 }
 
 // markReplaced records in the repository of an old key that the key with the profile newest has replaced it.
 func markReplaced(ctx context.Context, b upstream.Backend, old *seal.Keys, newest Profile) error {
 	// Only a repository that exists at this target gets the mark.
-	objects, err := names(ctx, b, Folder(old.RepositoryID()), "", 1)
+	objects, err := listNames(ctx, b, Folder(old.RepositoryID()), "", 1)
 	if err != nil {
 		return err
 	}
 	if len(objects) > 0 {
 		mark := encode(Newer{Host: newest.Host, Since: newest.Created})
-		if err := keepSealed(ctx, b, old, newerFolder+newest.Repository.String(), mark); err != nil {
+		if err := ensureSealed(ctx, b, old, newerFolder+newest.Repository.String(), mark); err != nil {
 			return err
 		}
 	}
@@ -91,8 +91,8 @@ func markReplaced(ctx context.Context, b upstream.Backend, old *seal.Keys, newes
 	return nil
 }
 
-// keepSealed writes an object to the repository of keys, unless an undamaged object has this name.
-func keepSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, name string, plain []byte) error {
+// ensureSealed writes an object to the repository of keys, unless an undamaged object has this name.
+func ensureSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, name string, plain []byte) error {
 	repo := Repository(b, keys.RepositoryID())
 	raw, err := load(ctx, repo, name, maxObject)
 	if err != nil {
@@ -107,7 +107,7 @@ func keepSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, name s
 // readSealed returns the contents of the undamaged objects in a folder of the repository of keys, in byte order.
 func readSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, dir string) ([]string, error) {
 	repo := Repository(b, keys.RepositoryID())
-	all, err := names(ctx, repo, dir, "", math.MaxInt)
+	all, err := listNames(ctx, repo, dir, "", math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
@@ -178,7 +178,7 @@ func FindNewer(ctx context.Context, b upstream.Backend, keys *seal.Keys) (Newer,
 
 	var last Newer
 	for _, plain := range all {
-		// A thief can write a time that JSON can read, but not write.
+		// A thief can store a time so late that JSON cannot encode it in UTC. It would break the saving of the state.
 		var mark Newer
 		if json.Unmarshal([]byte(plain), &mark) != nil || mark.Since.Year() >= lastYear {
 			continue

@@ -81,7 +81,7 @@ func (m Method) compare(o Method) int {
 func (p Profile) With(m Method) Profile {
 	for _, old := range p.Methods {
 		if old.Kind == m.Kind {
-			m.Since = after(m.Since, old.Since)
+			m.Since = nowButAfter(m.Since, old.Since)
 		}
 	}
 	return p.Merge(Profile{Created: p.Created, Host: p.Host, Methods: []Method{m}})
@@ -90,10 +90,10 @@ func (p Profile) With(m Method) Profile {
 // lastYear is the last year that JSON can store.
 const lastYear = 9999
 
-// after returns now, but at least a second after old. So a new time is later than the time that it replaces, even if
-// the clock is wrong. It ignores an old in the last year that JSON can store, because a thief with the key can write
+// nowButAfter returns now, but at least a second after old. So a new time is later than the time that it replaces, even
+// if the clock is wrong. It ignores an old in the last year that JSON can store, because a thief with the key can write
 // such a time.
-func after(now, old time.Time) time.Time {
+func nowButAfter(now, old time.Time) time.Time {
 	if next := old.Add(time.Second); next.After(now) && old.Year() < lastYear {
 		return next
 	}
@@ -140,9 +140,9 @@ func (p Profile) Describes(key seal.Key) bool { return p.signedBy(key.Keys(p.Rep
 
 func (p Profile) signedBy(keys *seal.Keys) bool { return hmac.Equal(encode(p), encode(p.signed(keys))) }
 
-// profiles returns both copies of the profile of a repository, also after an error. They are not verified. In a lost,
-// damaged or unreadable copy, only Repository is set.
-func profiles(ctx context.Context, b upstream.Backend, id seal.ID) (copies []Profile, firstErr error) {
+// readProfiles returns both copies of the profile of a repository, also after an error. They are not verified. In a
+// lost, damaged or unreadable copy, only Repository is set.
+func readProfiles(ctx context.Context, b upstream.Backend, id seal.ID) (copies []Profile, firstErr error) {
 	for _, name := range profileNames {
 		raw, err := load(ctx, Repository(b, id), name, maxObject)
 		firstErr = cmp.Or(firstErr, err)
@@ -182,7 +182,7 @@ func (p Profile) mergeSigned(keys *seal.Keys, copies []Profile) Profile {
 // SyncProfile merges p with the profile in the repository of keys, and returns the result. It writes the result
 // where a copy at the target b differs.
 func SyncProfile(ctx context.Context, b upstream.Backend, keys *seal.Keys, p Profile) (Profile, error) {
-	copies, err := profiles(ctx, b, keys.RepositoryID())
+	copies, err := readProfiles(ctx, b, keys.RepositoryID())
 	p = p.mergeSigned(keys, copies)
 	if err != nil {
 		return p, err
@@ -203,7 +203,7 @@ func SyncProfile(ctx context.Context, b upstream.Backend, keys *seal.Keys, p Pro
 // LoadProfile returns the profile in the repository of keys. If it was lost or changed, LoadProfile returns a new one
 // for the machine host, without methods.
 func LoadProfile(ctx context.Context, b upstream.Backend, keys *seal.Keys, host string) (Profile, error) {
-	copies, err := profiles(ctx, b, keys.RepositoryID())
+	copies, err := readProfiles(ctx, b, keys.RepositoryID())
 	if p := new(Profile).mergeSigned(keys, copies); !p.Created.IsZero() {
 		return p, err
 	}

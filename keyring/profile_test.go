@@ -168,7 +168,7 @@ func TestSyncProfile(t *testing.T) {
 	forged := p.With(Method{Kind: MethodPassword})
 	must(t, put(ctx, Repository(b, p.Repository), profileNames[0], encode(forged), upstream.PutOptions{}))
 	got, err := SyncProfile(ctx, b, keys, p)
-	there, e := list(ctx, b)
+	there, e := listProfiles(ctx, b)
 	if err != nil || e != nil || got.MAC != p.MAC || !bytes.Equal(encode(there[0]), encode(p)) {
 		t.Errorf("got %+v, %v; there is %+v, %v", got, err, there, e)
 	}

@@ -74,15 +74,15 @@ func Repository(b upstream.Backend, id seal.ID) upstream.Backend {
 
 // HasRepository reports whether the folder of a repository contains any object. It verifies nothing.
 func HasRepository(ctx context.Context, b upstream.Backend, id seal.ID) (bool, error) {
-	some, err := names(ctx, b, Folder(id), "", 1)
+	some, err := listNames(ctx, b, Folder(id), "", 1)
 	return len(some) > 0, err
 }
 
-// list returns the profiles of all repositories at a target, the newest key first. It includes a copy that differs, and
-// verifies nothing. The error is [ErrNotSetUp] if there is no repository.
+// listProfiles returns the profiles of all repositories at a target, the newest key first. It includes a copy that
+// differs, and verifies nothing. The error is [ErrNotSetUp] if there is no repository.
 //
 // It has no limit, because anyone who can write to the target could then hide a repository behind empty ones.
-func list(ctx context.Context, b upstream.Backend) ([]Profile, error) {
+func listProfiles(ctx context.Context, b upstream.Backend) ([]Profile, error) {
 	if _, err := LoadTarget(ctx, b); errors.Is(err, ErrVersion) {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func list(ctx context.Context, b upstream.Backend) ([]Profile, error) {
 	var all []Profile
 	last := ""
 	for {
-		next, err := names(ctx, b, repositories, last, 1)
+		next, err := listNames(ctx, b, repositories, last, 1)
 		if err != nil {
 			return nil, err
 		}
@@ -107,7 +107,7 @@ func list(ctx context.Context, b upstream.Backend) ([]Profile, error) {
 		}
 
 		// An error does not matter, because a key needs no profile.
-		copies, _ := profiles(ctx, b, id)
+		copies, _ := readProfiles(ctx, b, id)
 		all = append(all, slices.CompactFunc(copies, Profile.equal)...)
 
 		// All names that coffer writes sort before "~".
@@ -130,7 +130,7 @@ type Public struct {
 
 // Look reads the public files of a target. The error is [ErrNotSetUp] if it has no repository.
 func Look(ctx context.Context, b upstream.Backend) (Public, error) {
-	all, err := list(ctx, b)
+	all, err := listProfiles(ctx, b)
 	if err != nil {
 		return Public{}, err
 	}
@@ -151,7 +151,7 @@ func Look(ctx context.Context, b upstream.Backend) (Public, error) {
 // Open returns the id of a target at which one of the keys opens a repository, and the result of [Reach]. It needs no
 // public file. The error is [ErrNotSetUp] if the target has no repository, and [seal.ErrKey] if the keys open none.
 func Open(ctx context.Context, b upstream.Backend, keys ...seal.Key) (seal.ID, []seal.Key, error) {
-	all, err := list(ctx, b)
+	all, err := listProfiles(ctx, b)
 	if err != nil {
 		return seal.ID{}, nil, err
 	}
@@ -197,7 +197,7 @@ func opens(ctx context.Context, repo upstream.Backend, p Profile, keys *seal.Key
 
 	// The profile may be lost or damaged. The header of a sealed object also shows whether the keys fit.
 	for _, dir := range []string{"snapshots/", olderFolder} {
-		some, err := names(ctx, repo, dir, "", maxProbes)
+		some, err := listNames(ctx, repo, dir, "", maxProbes)
 		if err != nil {
 			return false, err
 		}

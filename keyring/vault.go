@@ -68,8 +68,8 @@ type MetadataTarget struct {
 	SecretKey string `json:"secret_key,omitempty"`
 }
 
-// same reports whether t and o have the same location.
-func (t MetadataTarget) same(o MetadataTarget) bool {
+// sameLocation reports whether t and o have the same location.
+func (t MetadataTarget) sameLocation(o MetadataTarget) bool {
 	return t.Disk == o.Disk && t.Path == o.Path && t.URL == o.URL
 }
 
@@ -98,10 +98,10 @@ func UpdateMetadata(
 		}
 
 		metadata.Targets = slices.DeleteFunc(metadata.Targets, func(t MetadataTarget) bool {
-			return slices.ContainsFunc(own, t.same) && !slices.ContainsFunc(targets, t.same)
+			return slices.ContainsFunc(own, t.sameLocation) && !slices.ContainsFunc(targets, t.sameLocation)
 		})
 		for _, t := range targets {
-			i := slices.IndexFunc(metadata.Targets, t.same)
+			i := slices.IndexFunc(metadata.Targets, t.sameLocation)
 			switch {
 			case i < 0:
 				metadata.Targets = append(metadata.Targets, t)
