@@ -18,7 +18,7 @@ const privateACL = `<Owner><ID>%[1]s</ID><DisplayName>%[1]s</DisplayName></Owner
 
 // getACL answers that a bucket or an object is private.
 func (p *Endpoint) getACL(w http.ResponseWriter, rq *request) error {
-	if err := findSubject(w.Header(), rq); err != nil {
+	if err := checkObjectExists(w.Header(), rq); err != nil {
 		return err
 	}
 	return writeXML(w, http.StatusOK, struct {
@@ -39,11 +39,11 @@ func (p *Endpoint) putACL(w http.ResponseWriter, rq *request) error {
 			return s3.ErrNotImplemented.WithMessage("An ACL that gives access to others is not implemented.")
 		}
 	}
-	return findSubject(w.Header(), rq)
+	return checkObjectExists(w.Header(), rq)
 }
 
-// findSubject returns an error if the request names an object that does not exist.
-func findSubject(h http.Header, rq *request) error {
+// checkObjectExists returns an error if the request names an object that does not exist.
+func checkObjectExists(h http.Header, rq *request) error {
 	if rq.key == "" {
 		return nil
 	}

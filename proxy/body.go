@@ -31,15 +31,15 @@ const (
 	pipeBuffers = 4
 )
 
-// measured checks the length of a body. It must be equal to the declared size, if there is one, and at most limit.
-type measured struct {
+// lengthChecker checks the length of a body. It must be equal to the declared size, if there is one, and at most limit.
+type lengthChecker struct {
 	source io.Reader
 	size   int64 // declared; -1 if unknown
 	limit  int64
 	read   int64
 }
 
-func (m *measured) Read(b []byte) (int, error) {
+func (m *lengthChecker) Read(b []byte) (int, error) {
 	n, err := m.source.Read(b)
 	m.read += int64(n)
 
@@ -56,23 +56,29 @@ func (m *measured) Read(b []byte) (int, error) {
 
 // body is the plain content of a request. It implements [objects.Body].
 type body struct {
-	src      measured
-	size     int64             // -1 if unknown
-	chunked  *sign.ChunkReader // nil for a plain body
-	payload  sign.Payload
-	sha      hash.Hash // nil unless a SHA-256 is declared
-	md5      hash.Hash // nil if nobody needs it
-	md5Want  []byte
-	declared s3.Declared
-	check    hash.Hash // the declared checksum; nil if nobody needs it
-	sum      string    // of check, in base64; set by verify
-	crc      hash.Hash // for a part: CRC64NVME for the object's checksum, if the client chose another algorithm
+	src       lengthChecker
+	size      int64             // -1 if unknown
+	chunked   *sign.ChunkReader // nil for a plain body
+	payload   sign.Payload
+	sha       hash.Hash // nil unless a SHA-256 is declared
+	md5       hash.Hash // nil if nobody needs it
+	md5Want   []byte
+	declared  s3.Declared
+	checksum  hash.Hash // the declared checksum; nil if nobody needs it
+	sum       string    // of checksum, in base64; set by verify
+	uploadCRC hash.Hash // for a part: CRC64NVME for the object's checksum, if the client chose another algorithm
 }
 
-// openBody returns a body that verifies what the headers of the request declare. Set content for the body of an object
-// or part. Then its checksum is computed even if the client declares none. Any other body may have at most maxXML
-// bytes.
-func openBody(rq *request, content bool) (*body, error) {
+// The values of isContent in [openBody].
+const (
+	asContent  = true  // of an object or a part
+	asDocument = false // XML
+)
+
+// openBody returns a body that verifies what the headers of the request declare. Set isContent for the body of an
+// object or part. Then its checksum is computed even if the client declares none. Any other body may have at most
+// maxXML bytes.
+func openBody(rq *request, isContent bool) (*body, error) {
 	size, err := declaredSize(rq)
 	if err != nil {
 		return nil, err
@@ -80,27 +86,27 @@ func openBody(rq *request, content bool) (*body, error) {
 
 	// net/http also reports the size 0 if the header Content-Length is missing.
 	lacksLength := size == 0 && rq.Header.Get("Content-Length") == "" && !rq.payload.Chunked()
-	if content && lacksLength {
+	if isContent && lacksLength {
 		return nil, s3.ErrMissingLength
 	}
 	limit := int64(maxXML)
-	if content {
+	if isContent {
 		limit = maxObjectPut
 	}
 	if size > limit {
 		return nil, s3.ErrEntityTooLarge
 	}
 
-	b := &body{src: measured{source: rq.Body, size: size, limit: limit}, size: size, payload: rq.payload}
+	b := &body{src: lengthChecker{source: rq.Body, size: size, limit: limit}, size: size, payload: rq.payload}
 	if rq.payload.Chunked() {
 		b.chunked = sign.NewChunkReader(rq.Body, rq.payload)
 		b.src.source = b.chunked
 	}
-	if err := b.prepareHashes(rq.Header, content); err != nil {
+	if err := b.prepareHashes(rq.Header, isContent); err != nil {
 		return nil, err
 	}
 
-	if content && size < 0 {
+	if isContent && size < 0 {
 		return b, b.peek()
 	}
 	return b, nil
@@ -122,9 +128,9 @@ func declaredSize(rq *request) (int64, error) {
 	return size, nil
 }
 
-// prepareHashes reads the digests that the headers declare, and creates the hashes that b needs. content is as for
+// prepareHashes reads the digests that the headers declare, and creates the hashes that b needs. isContent is as for
 // [openBody].
-func (b *body) prepareHashes(h http.Header, content bool) (err error) {
+func (b *body) prepareHashes(h http.Header, isContent bool) (err error) {
 	b.md5Want, err = contentMD5(h)
 	if err != nil {
 		return err
@@ -141,11 +147,11 @@ func (b *body) prepareHashes(h http.Header, content bool) (err error) {
 	if b.payload.Kind == sign.Hashed {
 		b.sha = sha256.New()
 	}
-	if content || b.md5Want != nil {
+	if isContent || b.md5Want != nil {
 		b.md5 = md5.New()
 	}
-	if content || b.declared.Value != "" || b.declared.Trailer {
-		b.check = b.declared.Algorithm.Hasher()
+	if isContent || b.declared.Value != "" || b.declared.Trailer {
+		b.checksum = b.declared.Algorithm.Hasher()
 	}
 	return nil
 }
@@ -153,11 +159,11 @@ func (b *body) prepareHashes(h http.Header, content bool) (err error) {
 // copiedBody returns a body for content that a copy encrypts again.
 func copiedBody(src io.Reader, size int64, algorithm s3.Algorithm) *body {
 	return &body{
-		src:      measured{source: src, size: size, limit: size},
+		src:      lengthChecker{source: src, size: size, limit: size},
 		size:     size,
 		md5:      md5.New(),
 		declared: s3.Declared{Algorithm: algorithm},
-		check:    algorithm.Hasher(),
+		checksum: algorithm.Hasher(),
 	}
 }
 
@@ -182,12 +188,12 @@ func (b *body) Digests() objects.Digests {
 	if b.md5 != nil {
 		d.MD5 = b.md5.Sum(nil)
 	}
-	d.Checksum = seal.Checksum{Type: s3.FullObject, Algo: b.declared.Algorithm.String(), Value: s3.Encode(b.check)}
+	d.Checksum = seal.Checksum{Type: s3.FullObject, Algo: b.declared.Algorithm.String(), Value: s3.Encode(b.checksum)}
 
 	// The client's checksum was only for this part. The upload needs that of the default algorithm.
-	if b.crc != nil {
+	if b.uploadCRC != nil {
 		d.Checksum.Algo = s3.DefaultAlgorithm.String()
-		d.Checksum.Value = s3.Encode(b.crc)
+		d.Checksum.Value = s3.Encode(b.uploadCRC)
 	}
 	return d
 }
@@ -213,11 +219,11 @@ func (b *body) verify() error {
 	if b.md5Want != nil && !bytes.Equal(b.md5.Sum(nil), b.md5Want) {
 		return s3.ErrBadDigest
 	}
-	if b.check == nil {
+	if b.checksum == nil {
 		return nil
 	}
 
-	b.sum = s3.Encode(b.check)
+	b.sum = s3.Encode(b.checksum)
 	algorithm := b.declared.Algorithm
 	want := b.declared.Value
 	if b.declared.Trailer {
@@ -252,7 +258,7 @@ func (b *body) CopyTo(w io.Writer) error {
 // hashes returns a writer that feeds all hashes of b.
 func (b *body) hashes() io.Writer {
 	var all []io.Writer
-	for _, h := range []hash.Hash{b.sha, b.md5, b.check, b.crc} {
+	for _, h := range []hash.Hash{b.sha, b.md5, b.checksum, b.uploadCRC} {
 		if h != nil {
 			all = append(all, h)
 		}
@@ -301,7 +307,7 @@ func copyHashing(w io.Writer, src io.Reader, hashes io.Writer) error {
 
 // readDocument reads and verifies a whole body of at most maxXML bytes.
 func readDocument(rq *request) ([]byte, error) {
-	b, err := openBody(rq, false)
+	b, err := openBody(rq, asDocument)
 	if err != nil {
 		return nil, err
 	}

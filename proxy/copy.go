@@ -53,7 +53,7 @@ func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	if err != nil {
 		return err
 	}
-	algorithm, err := newChecksum(rq.Header)
+	algorithm, err := requestedAlgorithm(rq.Header)
 	if err != nil {
 		return err
 	}
@@ -180,8 +180,8 @@ func asksForChange(h http.Header) bool {
 		h.Get("X-Amz-Checksum-Algorithm") != ""
 }
 
-// newChecksum returns the algorithm that the client chooses for the checksum of a new object, if it chooses one.
-func newChecksum(h http.Header) (s3.Algorithm, error) {
+// requestedAlgorithm returns the algorithm that the client chooses for the checksum of a new object, if it chooses one.
+func requestedAlgorithm(h http.Header) (s3.Algorithm, error) {
 	name := h.Get("X-Amz-Checksum-Algorithm")
 	a := s3.ParseAlgorithm(name)
 	if name != "" && !a.IsSet() {

@@ -105,7 +105,7 @@ func readDeleteRequest(rq *request) (*s3.DeleteRequest, error) {
 	return &in, nil
 }
 
-// removeListed deletes one entry of such a list.
+// removeListed deletes one entry of a DeleteObjects request.
 func removeListed(rq *request, o s3.DeleteEntry) (objects.Deleted, error) {
 	if o.Key == "" || len(o.Key) > maxKey {
 		return objects.Deleted{}, s3.ErrKeyTooLong

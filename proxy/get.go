@@ -79,7 +79,7 @@ func readWithRefresh(rq *request, find func() (*objects.Version, error), read fu
 		if !again {
 			return err
 		}
-		begun := rq.answer.status != 0 || rq.answer.late.Load()
+		begun := rq.answer.status != 0 || rq.answer.keptAlive.Load()
 		if begun {
 			return readErr
 		}
@@ -127,7 +127,7 @@ func sendSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Sp
 	}
 	defer content.Close()
 
-	response := &delayed{response: w, begin: func() { describeSpan(w, rq, v, span) }}
+	response := &lazyHeaderWriter{response: w, sendHeader: func() { describeSpan(w, rq, v, span) }}
 	n, err := copyContent(response, content, span.N)
 	if err != nil {
 		return err
@@ -137,7 +137,7 @@ func sendSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Sp
 	}
 
 	// An empty range has not caused a write, so its header is still missing.
-	response.start()
+	response.sendHeaderOnce()
 	return nil
 }
 
@@ -236,23 +236,23 @@ func wantsChecksum(rq *request) bool {
 	return strings.EqualFold(rq.Header.Get("X-Amz-Checksum-Mode"), "ENABLED")
 }
 
-// delayed sends the header of a response only when the first byte of the body is ready. So if the object cannot be
-// decrypted, the client gets an error and not a truncated response with status 200.
-type delayed struct {
-	response io.Writer
-	begin    func() // nil after it was called
+// lazyHeaderWriter sends the header of a response only when the first byte of the body is ready. So if the object
+// cannot be decrypted, the client gets an error and not a truncated response with status 200.
+type lazyHeaderWriter struct {
+	response   io.Writer
+	sendHeader func() // nil after it was called
 }
 
-func (d *delayed) start() {
-	if d.begin != nil {
-		d.begin()
-		d.begin = nil
+func (d *lazyHeaderWriter) sendHeaderOnce() {
+	if d.sendHeader != nil {
+		d.sendHeader()
+		d.sendHeader = nil
 	}
 }
 
 // Write adds context.Canceled to its errors, because they mean that the client hung up.
-func (d *delayed) Write(b []byte) (int, error) {
-	d.start()
+func (d *lazyHeaderWriter) Write(b []byte) (int, error) {
+	d.sendHeaderOnce()
 	n, err := d.response.Write(b)
 	if err != nil {
 		err = fmt.Errorf("%w: %w", context.Canceled, err)

@@ -141,7 +141,7 @@ func TestUnexpectedBody(t *testing.T) {
 		if c.query == "uploadId" {
 			c.query = "partNumber=1&uploadId=" + upload
 		}
-		if copies[op.name] != nil {
+		if copyOperations[op.name] != nil {
 			c.header = header("X-Amz-Copy-Source", "/bucket/key", "X-Amz-Metadata-Directive", "REPLACE")
 		}
 

@@ -29,7 +29,7 @@ func TestLateAnswers(t *testing.T) {
 	}
 	from := header("X-Amz-Copy-Source", "/bucket/source")
 	through := header("X-Amz-Copy-Source", "/bucket/source", "X-Amz-Checksum-Algorithm", "SHA256")
-	w.endpoint.lateAfter = 10 * time.Millisecond
+	w.endpoint.keepAliveEvery = 10 * time.Millisecond
 	for _, tt := range []struct {
 		root, op string
 		call     call

@@ -23,14 +23,14 @@ const (
 // admission limits the requests that run at once. A client may start another request only if it has fewer running
 // requests than there are free slots. So one client uses at most half of the slots.
 type admission struct {
-	mu      sync.Mutex
-	free    int
-	running map[string]int
-	left    chan struct{} // closed when a request ends
+	mu        sync.Mutex
+	free      int
+	running   map[string]int
+	slotFreed chan struct{} // closed when a request ends
 }
 
 func newAdmission(slots int) *admission {
-	return &admission{free: slots, running: make(map[string]int), left: make(chan struct{})}
+	return &admission{free: slots, running: make(map[string]int), slotFreed: make(chan struct{})}
 }
 
 // enter waits for a free slot. client is the id of the access key.
@@ -39,13 +39,13 @@ func (a *admission) enter(ctx context.Context, client string) (leave func(), err
 	defer timer.Stop()
 
 	for {
-		entered, left := a.tryEnter(client)
+		entered, slotFreed := a.tryEnter(client)
 		if entered {
 			return func() { a.leave(client) }, nil
 		}
 
 		select {
-		case <-left:
+		case <-slotFreed:
 		case <-timer.C:
 			return nil, s3.ErrSlowDown
 		case <-ctx.Done():
@@ -55,12 +55,12 @@ func (a *admission) enter(ctx context.Context, client string) (leave func(), err
 }
 
 // tryEnter takes a slot if the client may have one. Otherwise, it returns a channel that is closed when a request ends.
-func (a *admission) tryEnter(client string) (entered bool, left <-chan struct{}) {
+func (a *admission) tryEnter(client string) (entered bool, slotFreed <-chan struct{}) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
 	if a.running[client] >= a.free {
-		return false, a.left
+		return false, a.slotFreed
 	}
 	a.running[client]++
 	a.free--
@@ -78,8 +78,8 @@ func (a *admission) leave(client string) {
 		delete(a.running, client)
 	}
 
-	close(a.left)
-	a.left = make(chan struct{})
+	close(a.slotFreed)
+	a.slotFreed = make(chan struct{})
 }
 
 // clientBody is the body of a request. It blames the client for errors, so that they do not count as errors of the

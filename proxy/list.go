@@ -69,11 +69,11 @@ func (l *listing) result(page index.Page) s3.Listing {
 	return out
 }
 
-// readCount reads a number from a query or from headers. It returns missing if there is none.
-func readCount(from interface{ Get(string) string }, name string, missing int) (int, error) {
+// readCount reads a number from a query or from headers. It returns fallback if there is none.
+func readCount(from interface{ Get(string) string }, name string, fallback int) (int, error) {
 	s := from.Get(name)
 	if s == "" {
-		return missing, nil
+		return fallback, nil
 	}
 	n, err := strconv.ParseUint(s, 10, 31)
 	if err != nil {
@@ -93,7 +93,8 @@ func (p *Endpoint) listObjects(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
-	result := newObjectList(rq, l, page, true)
+	const withOwner = true
+	result := newObjectList(rq, l, page, withOwner)
 	marker := l.encode(l.After)
 	result.Marker = &marker
 	if page.Truncated {

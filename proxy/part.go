@@ -26,7 +26,7 @@ func (p *Endpoint) uploadPart(w http.ResponseWriter, rq *request) error {
 		return err
 	}
 
-	b, err := openBody(rq, true)
+	b, err := openBody(rq, asContent)
 	if err != nil {
 		return err
 	}
@@ -57,14 +57,14 @@ func (b *body) choosePartChecksum(u *index.Upload) error {
 		// b already computes it.
 	case u.Algorithm == "":
 		// The client's checksum is only for this part.
-		b.crc = needed.Hasher()
+		b.uploadCRC = needed.Hasher()
 	case b.declared.Chosen:
 		return s3.ErrInvalidRequest.WithMessage("Checksum Type mismatch occurred, "+
 			"expected checksum Type: %s, actual checksum Type: %s", needed, b.declared.Algorithm)
 	default:
 		// The client has named no algorithm for this part, so that of the upload applies.
 		b.declared.Algorithm = needed
-		b.check = needed.Hasher()
+		b.checksum = needed.Hasher()
 	}
 	return nil
 }

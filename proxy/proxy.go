@@ -62,14 +62,14 @@ type Endpoint struct {
 	// unverifiedForms counts the upload forms whose fields are being read.
 	unverifiedForms atomic.Int64
 
-	lateAfter time.Duration // see keepAlive; shorter in tests
+	keepAliveEvery time.Duration // see keepAlive; shorter in tests
 
 	open    atomic.Pointer[objects.Store] // nil until the first request
 	opening singleflight.Group
 
 	// Each request holds a read lock. To close the store, the endpoint takes the write lock. Meanwhile, it refuses
 	// requests, because running uploads may take hours.
-	life sync.RWMutex
+	storeInUse sync.RWMutex
 
 	frozen  atomic.Bool  // see Freeze
 	writing atomic.Int64 // requests that may change something
@@ -94,11 +94,11 @@ func New(c Config) (*Endpoint, error) {
 	}
 
 	p := &Endpoint{
-		config:    c,
-		log:       c.Log,
-		metrics:   newMetrics(c.Metrics),
-		admit:     newAdmission(maxRequests),
-		lateAfter: lateAfter,
+		config:         c,
+		log:            c.Log,
+		metrics:        newMetrics(c.Metrics),
+		admit:          newAdmission(maxRequests),
+		keepAliveEvery: keepAliveEvery,
 	}
 	p.SetAccess(c.Access)
 	p.ending, p.end = context.WithCancel(context.Background())
@@ -141,8 +141,8 @@ func (p *Endpoint) closeIfStale(ctx context.Context) {
 	}
 
 	// The lock waits for running requests.
-	p.life.Lock()
-	defer p.life.Unlock()
+	p.storeInUse.Lock()
+	defer p.storeInUse.Unlock()
 	if err := p.closeStore(); err != nil {
 		p.log.Warn("closing the store", zap.Error(err))
 	}
@@ -199,10 +199,10 @@ func (p *Endpoint) openStore() error {
 // close closes the store. It cannot be opened again.
 func (p *Endpoint) close() error {
 	p.end()
-	p.life.Lock()
-	defer p.life.Unlock()
+	p.storeInUse.Lock()
+	defer p.storeInUse.Unlock()
 
-	// Wait until nobody opens the store.
+	// If openStore is running, Do waits for it instead of calling the empty function.
 	_, _, _ = p.opening.Do("", func() (any, error) { return nil, nil })
 	return p.closeStore()
 }

@@ -22,7 +22,7 @@ func storeBody(h http.Header, rq *request) (*index.Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	content, err := openBody(rq, true)
+	content, err := openBody(rq, asContent)
 	if err != nil {
 		return nil, err
 	}

@@ -23,7 +23,7 @@ func (p *Endpoint) report(rq *request, err error) {
 	// A status of 5xx without a cause is a deliberate refusal, such as "not implemented".
 	failure, failed := errors.AsType[*s3.Error](err)
 	ourFault := failed && failure.Status >= http.StatusInternalServerError && failure.Cause != nil
-	provesBackend := err == nil && rq.op.proof && !rq.fromIndex
+	provesBackend := err == nil && rq.op.provesBackend && !rq.fromIndex
 	switch {
 	case ourFault:
 		p.config.Report(Result{Write: rq.op.write, Err: failure.Cause})

@@ -43,10 +43,10 @@ type request struct {
 // answer records the status and size of a response. They are for the log, and show whether an error can still be sent.
 type answer struct {
 	http.ResponseWriter
-	body   *clientBody // of the request
-	status int
-	sent   int64
-	late   atomic.Bool // keepAlive has begun the response: the rest is XML without a declaration
+	body      *clientBody // of the request
+	status    int
+	sent      int64
+	keptAlive atomic.Bool // keepAlive has begun the response: the rest is XML without a declaration
 }
 
 // demandWholeBody precedes each response that reports success. It panics if bytes of the request's body are unread. The
@@ -89,8 +89,8 @@ func (p *Endpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	// The lock is not available while the store is being closed.
 	var err error = errReopening
-	if p.life.TryRLock() {
-		defer p.life.RUnlock()
+	if p.storeInUse.TryRLock() {
+		defer p.storeInUse.RUnlock()
 		err = p.serve(a, rq)
 	}
 
@@ -167,7 +167,7 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 	}
 
 	// A presigned URL has this header in its query, so it is known only now.
-	if op := copies[rq.op.name]; op != nil && rq.Header.Values("X-Amz-Copy-Source") != nil {
+	if op := copyOperations[rq.op.name]; op != nil && rq.Header.Values("X-Amz-Copy-Source") != nil {
 		rq.op = op
 	}
 	if err := s3.CheckFeatures(rq.Header); err != nil {
@@ -188,7 +188,7 @@ func (p *Endpoint) serve(w http.ResponseWriter, rq *request) error {
 // serveAdmitted finds the store and the bucket of a request that may run now, and calls its handler. It refuses a write
 // during a move, and if the disk of the state folder is full.
 func (p *Endpoint) serveAdmitted(w http.ResponseWriter, rq *request) (err error) {
-	if !rq.op.body {
+	if !rq.op.hasBody {
 		if err := refuseBody(rq); err != nil {
 			return err
 		}

@@ -13,8 +13,9 @@ import (
 	"coffer/proxy/internal/s3"
 )
 
-// lateAfter is the longest time in which keepAlive sends no byte. Many clients give up after a minute without data.
-const lateAfter = 10 * time.Second
+// keepAliveEvery is the longest time in which keepAlive sends no byte. Many clients give up after a minute without
+// data.
+const keepAliveEvery = 10 * time.Second
 
 // xmlName is the name of a response's root element.
 func xmlName(local string) xml.Name { return xml.Name{Space: s3.Namespace, Local: local} }
@@ -23,17 +24,17 @@ func xmlName(local string) xml.Name { return xml.Name{Space: s3.Namespace, Local
 func writeXML(w http.ResponseWriter, status int, v any) error {
 	// If keepAlive has begun the response, it has sent the header and the XML declaration.
 	a, ok := w.(*answer)
-	late := ok && a.late.Load()
+	keptAlive := ok && a.keptAlive.Load()
 
 	var document bytes.Buffer
-	if !late {
+	if !keptAlive {
 		document.WriteString(xml.Header)
 	}
 	if err := xml.NewEncoder(&document).Encode(v); err != nil {
 		return fmt.Errorf("encoding a response: %w", err)
 	}
 
-	if late {
+	if keptAlive {
 		// This status is only for the log. The client has received 200.
 		a.status = status
 	} else {
@@ -53,7 +54,7 @@ func (p *Endpoint) keepAlive(rq *request, work func() error) error {
 
 	stop := make(chan struct{})
 	var waiting sync.WaitGroup
-	waiting.Go(func() { rq.answer.waitFor(stop, p.lateAfter) })
+	waiting.Go(func() { rq.answer.sendSpacesUntil(stop, p.keepAliveEvery) })
 	defer func() {
 		close(stop)
 		waiting.Wait()
@@ -61,9 +62,9 @@ func (p *Endpoint) keepAlive(rq *request, work func() error) error {
 	return work()
 }
 
-// waitFor sends white space regularly until stop is closed. It begins with the XML declaration, because no white space
-// may precede the declaration.
-func (a *answer) waitFor(stop <-chan struct{}, every time.Duration) {
+// sendSpacesUntil sends white space regularly until stop is closed. It begins with the XML declaration, because no
+// white space may precede the declaration.
+func (a *answer) sendSpacesUntil(stop <-chan struct{}, every time.Duration) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 
@@ -75,10 +76,10 @@ func (a *answer) waitFor(stop <-chan struct{}, every time.Duration) {
 		}
 
 		text := " "
-		if !a.late.Load() {
+		if !a.keptAlive.Load() {
 			a.Header().Set("Content-Type", "application/xml")
 			a.ResponseWriter.WriteHeader(http.StatusOK)
-			a.late.Store(true)
+			a.keptAlive.Store(true)
 			text = xml.Header
 		}
 		_, _ = io.WriteString(a.ResponseWriter, text)

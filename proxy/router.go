@@ -15,11 +15,11 @@ const maxKey = 1024 // bytes in the key of an object
 
 // operation is one action of S3.
 type operation struct {
-	name   string
-	write  bool // needs the right to write
-	body   bool // the handler reads the body; without this, a request with a body is refused
-	proof  bool // a success proves that the backend works; see [Endpoint.report]
-	handle handler
+	name          string
+	write         bool // needs the right to write
+	hasBody       bool // the handler reads the body; without this, a request with a body is refused
+	provesBackend bool // a success proves that the backend works; see [Endpoint.report]
+	handle        handler
 }
 
 // handler answers a request that is verified and authorized.
@@ -37,12 +37,12 @@ func writes(name string, handle handler) *operation {
 
 // receives returns an operation that changes something. Its handler must read the body to the end.
 func receives(name string, handle handler) *operation {
-	return &operation{name: name, write: true, body: true, handle: handle}
+	return &operation{name: name, write: true, hasBody: true, handle: handle}
 }
 
 // withProof marks an operation that succeeds only after the backend has stored or returned data.
 func (op *operation) withProof() *operation {
-	op.proof = true
+	op.provesBackend = true
 	return op
 }
 
@@ -95,8 +95,8 @@ var routes = map[string]*operation{
 	"GET " + onObject + "?uploadId":    reads("ListParts", (*Endpoint).listParts),
 }
 
-// copies are the operations that the header X-Amz-Copy-Source selects, by the operation without this header.
-var copies = map[string]*operation{
+// copyOperations are the operations that the header X-Amz-Copy-Source selects, by the operation without this header.
+var copyOperations = map[string]*operation{
 	"PutObject":  writes("CopyObject", (*Endpoint).copyObject).withProof(),
 	"UploadPart": writes("UploadPartCopy", (*Endpoint).uploadPartCopy),
 }

@@ -79,7 +79,7 @@ func authenticateAll(t *testing.T, p *Endpoint, r *http.Request, after time.Dura
 		rq := &request{Request: r, op: new(operation)}
 		var b *body
 		if err = p.authenticate(rq); err == nil {
-			b, err = openBody(rq, true)
+			b, err = openBody(rq, asContent)
 		}
 		if err == nil {
 			err = b.CopyTo(io.Discard)

@@ -53,7 +53,8 @@ func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
 
 		describeVersion(h, v)
 		return rq.store.SetHeaders(ctx, v, func(old map[string]string) map[string]string {
-			// The key is locked now, so this change cannot overtake a later one.
+			// From here on, continue without the client. The key is locked now, so this change cannot overwrite a later
+			// one.
 			detach()
 			return s3.SetTags(old, tags)
 		})

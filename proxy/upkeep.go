@@ -19,8 +19,8 @@ type Damage struct {
 
 // WithStore calls do with the open store. The context of do is done when the endpoint closes.
 func (p *Endpoint) WithStore(ctx context.Context, do func(context.Context, *objects.Store) error) error {
-	p.life.RLock()
-	defer p.life.RUnlock()
+	p.storeInUse.RLock()
+	defer p.storeInUse.RUnlock()
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -56,10 +56,10 @@ func (p *Endpoint) Check(ctx context.Context, read objects.Selection, giveUp boo
 
 // Damage returns the damage that is known, without waiting. There is none while the store is not open.
 func (p *Endpoint) Damage() Damage {
-	if !p.life.TryRLock() {
+	if !p.storeInUse.TryRLock() {
 		return Damage{}
 	}
-	defer p.life.RUnlock()
+	defer p.storeInUse.RUnlock()
 	s := p.open.Load()
 	if s == nil {
 		return Damage{}

@@ -36,7 +36,7 @@ func (p *Endpoint) createUpload(w http.ResponseWriter, rq *request) error {
 
 // uploadChecksum reads the algorithm and type of the object's checksum. Both are "" if the client chooses neither.
 func uploadChecksum(h http.Header) (algorithm, kind string, err error) {
-	chosen, err := newChecksum(h)
+	chosen, err := requestedAlgorithm(h)
 	if err != nil {
 		return "", "", err
 	}

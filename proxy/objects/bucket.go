@@ -112,14 +112,14 @@ func (s *Store) putBucket(ctx context.Context, at location, b *index.Bucket) (er
 		_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), upstream.PutOptions{})
 		return err
 	}
-	keep := func(c *index.Change) { c.PutBucket(at.bucket, b) }
-	if err := s.write(ctx, at, b.Generation, send, keep); err != nil {
+	updateIndex := func(c *index.Change) { c.PutBucket(at.bucket, b) }
+	if err := s.write(ctx, at, b.Generation, send, updateIndex); err != nil {
 		return err
 	}
 
 	// The write has succeeded. If the deletion fails, Tidy repeats it.
 	if previous != 0 {
-		_ = s.sweep(ctx, at, []uint64{previous})
+		_ = s.deleteFiles(ctx, at, []uint64{previous})
 	}
 	return nil
 }
@@ -193,18 +193,18 @@ func (s *Store) removeBucket(ctx context.Context, at location, b *index.Bucket) 
 	if err := s.checkEmpty(at.bucket); err != nil {
 		return err
 	}
-	files, err := s.allFiles(ctx, at, b.Generation, false)
+	const lost = false
+	files, err := s.allFiles(ctx, at, b.Generation, lost)
 	if err != nil {
 		return err
 	}
 
-	// The generation 0 makes write record a deletion.
-	remove := func(ctx context.Context) error { return s.sweep(ctx, at, files) }
-	keep := func(c *index.Change) {
+	remove := func(ctx context.Context) error { return s.deleteFiles(ctx, at, files) }
+	updateIndex := func(c *index.Change) {
 		c.DropBucket(at.bucket)
-		s.recordDeletion(c, at, b.Generation, true)
+		s.recordOwnDeletion(c, at)
 	}
-	return s.write(ctx, at, 0, remove, keep)
+	return s.write(ctx, at, noNewFile, remove, updateIndex)
 }
 
 // List returns a page of the objects in a bucket.

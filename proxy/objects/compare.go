@@ -100,8 +100,8 @@ func (s *Store) compare(ctx context.Context, how reconcileOptions) error {
 func (c *comparison) run(ctx context.Context) error {
 	// At first, all versions count as unlisted. reconcileListing removes those that it finds.
 	err := c.eachVersion(func(at location, o *index.Object) error {
-		name := at.file(o.Envelope)
-		c.index.Seen(max(o.Generation, o.Envelope))
+		name := at.file(o.FileGeneration)
+		c.index.Seen(max(o.Generation, o.FileGeneration))
 		needsRequest := o.Lost || c.how.read.has(name)
 		c.unlisted[c.hash(name, o.Stamp)] = !needsRequest
 		return ctx.Err()
@@ -153,7 +153,7 @@ func (c *comparison) reconcileListing(ctx context.Context) error {
 	how := c.how
 	how.rebuild = how.takeover && len(c.unlisted) == 0
 
-	return c.parallel(ctx, how, func(reconcile func(location, []file) error) error {
+	return c.reconcileInParallel(ctx, how, func(reconcile func(location, []file) error) error {
 		var current location
 		var files []file
 		flush := func() error {
@@ -203,7 +203,7 @@ func (c *comparison) classify(ctx context.Context, info upstream.Info) (at locat
 	case errors.Is(err, upstream.ErrNotExist):
 		// The file was deleted after the listing had shown it.
 		return at, f, false, nil
-	case c.damaged(ctx, err):
+	case c.isDamage(ctx, err):
 		// If this is a damaged version with a long name, reconcileUnlisted also marks it as lost.
 		c.leaveForeign(info.Name, c.how)
 		return at, f, false, nil
@@ -221,12 +221,12 @@ func (c *comparison) classify(ctx context.Context, info upstream.Info) (at locat
 // reconcileUnlisted asks for each version that the listing lacks, because a backend may list late. On its way through
 // the index, it also sums up the sizes, and notes which buckets have versions.
 func (c *comparison) reconcileUnlisted(ctx context.Context) error {
-	return c.parallel(ctx, c.how, func(reconcile func(location, []file) error) error {
+	return c.reconcileInParallel(ctx, c.how, func(reconcile func(location, []file) error) error {
 		return c.eachVersion(func(at location, o *index.Object) error {
 			c.bytes += o.Sealed
 			b := c.bucket(at.bucket)
 			b.hasVersions = b.hasVersions || at.version != ""
-			if _, unlisted := c.unlisted[c.hash(at.file(o.Envelope), o.Stamp)]; unlisted {
+			if _, unlisted := c.unlisted[c.hash(at.file(o.FileGeneration), o.Stamp)]; unlisted {
 				return reconcile(at, nil)
 			}
 			return nil
@@ -234,15 +234,15 @@ func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 	})
 }
 
-// parallel calls each with a function that reconciles a location in the background, under the lock of its key. It waits
-// for all these calls. Their first error takes precedence over the error of each.
-func (s *Store) parallel(
-	ctx context.Context, how reconcileOptions, each func(reconcile func(location, []file) error) error,
+// reconcileInParallel calls walk with a function that reconciles a location in the background, under the lock of its
+// key. It waits for all these calls. Their first error takes precedence over the error of walk.
+func (s *Store) reconcileInParallel(
+	ctx context.Context, how reconcileOptions, walk func(reconcile func(location, []file) error) error,
 ) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(16)
 
-	err := each(func(at location, files []file) error {
+	err := walk(func(at location, files []file) error {
 		group.Go(func() error {
 			return s.locked(ctx, at, func() error { return s.reconcile(ctx, at, files, how) })
 		})
@@ -306,7 +306,7 @@ func (c *comparison) mendBucket(ctx context.Context, at location, listed *listed
 	replaced := slices.DeleteFunc(found.damaged, func(generation uint64) bool {
 		return found.known != nil && found.known.Generation == generation
 	})
-	return c.sweepOutdated(ctx, at, replaced, how)
+	return c.deleteOutdated(ctx, at, replaced, how)
 }
 
 // Lost returns the first 100 versions that the backend has lost, damaged or replaced by older ones.
@@ -328,7 +328,7 @@ func (s *Store) allForeign() []string {
 // Size returns the number of versions that read selects, and the bytes of their files.
 func (s *Store) Size(read Selection) (versions, bytes int64, err error) {
 	err = s.eachVersion(func(at location, o *index.Object) error {
-		if read.has(at.file(o.Envelope)) {
+		if read.has(at.file(o.FileGeneration)) {
 			versions++
 			bytes += o.Sealed
 		}
@@ -383,7 +383,7 @@ func (s *Store) deleteForeign(ctx context.Context, name string) error {
 
 	return s.locked(ctx, at, func() error {
 		o, err := s.index.Version(at.bucket, at.key, index.VersionID(at.version))
-		if err != nil || (o != nil && o.Envelope == generation) {
+		if err != nil || (o != nil && o.FileGeneration == generation) {
 			return err
 		}
 		return s.backend.Delete(ctx, name)
@@ -409,7 +409,7 @@ func (s *Store) giveUp(ctx context.Context, at location) error {
 	// The marker gets a new file. It keeps its Generation, and so its place among the versions of the key.
 	o := *old
 	o.Lost = false
-	o.Envelope, err = s.index.Next()
+	o.FileGeneration, err = s.index.Next()
 	if err != nil {
 		return err
 	}

@@ -111,7 +111,7 @@ func TestLost(t *testing.T) {
 	s.expect("first day", all+" missing older")
 	v, err := s.Find(ctx, "bucket", "read", "")
 	s.must(err)
-	if again, err := s.Refresh(ctx, v, s.verify(ctx, v.at, v.Object)); again || !s.damaged(ctx, err) {
+	if again, err := s.Refresh(ctx, v, s.verify(ctx, v.at, v.Object)); again || !s.isDamage(ctx, err) {
 		t.Errorf("reading a damaged object: %t, %v", again, err)
 	}
 	s.reopen(false)

@@ -52,8 +52,8 @@ func (s *Store) Copy(
 	// trial uses the longest numbers.
 	trial := *o
 	trial.Generation = math.MaxUint64
-	trial.Envelope = math.MaxUint64
-	if _, err := s.envelope(at, &trial, true); err != nil {
+	trial.FileGeneration = math.MaxUint64
+	if _, err := s.envelope(at, &trial, attributesInEnvelope); err != nil {
 		return nil, err
 	}
 
@@ -79,13 +79,13 @@ func (w *Write) copyOf(source *index.Object) *index.Object {
 
 // copyFile lets the backend copy the file of src. The envelope of the copy contains the attributes of o.
 func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *index.Object) error {
-	options, err := s.putOptions(at, o, true)
+	options, err := s.putOptions(at, o, attributesInEnvelope)
 	if err != nil {
 		return err
 	}
 
 	// Without this check, the envelope of the copy might authenticate another object.
-	from := src.at.file(src.Object.Envelope)
+	from := src.at.file(src.Object.FileGeneration)
 	info, err := s.backend.Head(ctx, from)
 	if err != nil {
 		return err
@@ -95,6 +95,6 @@ func (s *Store) copyFile(ctx context.Context, src *Version, at location, o *inde
 	}
 
 	options.Source = info.Meta
-	_, err = s.backend.Copy(ctx, at.file(o.Envelope), from, options)
+	_, err = s.backend.Copy(ctx, at.file(o.FileGeneration), from, options)
 	return err
 }

@@ -102,30 +102,29 @@ func (s *Store) deleteVersion(ctx context.Context, at location) (*index.Object, 
 	// Find all files of the version, also those that the index does not use.
 	var known uint64
 	if o != nil {
-		known = o.Envelope
+		known = o.FileGeneration
 	}
 	files, err := s.allFiles(ctx, at, known, o != nil && o.Lost)
 	if err != nil {
 		return nil, err
 	}
 
-	keep := func(c *index.Change) {
+	updateIndex := func(c *index.Change) {
 		if o != nil {
 			c.DropObject(at.bucket, at.key, o)
 		}
-		s.recordDeletion(c, at, 0, true)
+		s.recordOwnDeletion(c, at)
 	}
 
 	// The backend has nothing to delete. Record the deletion anyway, for a failed write that arrives late.
 	if len(files) == 0 {
 		c := s.index.Change()
-		keep(c)
+		updateIndex(c)
 		return nil, c.Commit()
 	}
 
-	// The generation 0 makes write record a deletion.
-	remove := func(ctx context.Context) error { return s.sweep(ctx, at, files) }
-	return o, s.write(ctx, at, 0, remove, keep)
+	remove := func(ctx context.Context) error { return s.deleteFiles(ctx, at, files) }
+	return o, s.write(ctx, at, noNewFile, remove, updateIndex)
 }
 
 // putMarker makes a delete marker the newest version. It also stores an empty object for the marker, so that a rebuild
@@ -135,7 +134,7 @@ func (s *Store) putMarker(ctx context.Context, d Deletion, b *index.Bucket) (Del
 
 	// While versioning is suspended, the marker is the null version.
 	if b.Versioning == "Enabled" {
-		w.version = newVersion()
+		w.version = newRandomID()
 	}
 	at, err := s.locate(d.Bucket, d.Key, w.version)
 	if err != nil {

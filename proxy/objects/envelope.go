@@ -24,10 +24,16 @@ const (
 	ownModified   = "x-coffer-modified"   // envelope: ns since 1970, if it differs from the record's
 )
 
+// The values of withAttributes in [Store.envelope].
+const (
+	attributesInFooter   = false
+	attributesInEnvelope = true
+)
+
 // envelope returns metadata with the envelope that binds o to its location. With withAttributes, the envelope also
 // contains the attributes of o. A copy needs this, because its footer still has the attributes of its source.
 func (s *Store) envelope(at location, o *index.Object, withAttributes bool) (map[string]string, error) {
-	e := seal.Envelope{Object: o.ID, Generation: o.Envelope, Deleted: o.Marker, Headers: make(map[string]string)}
+	e := seal.Envelope{Object: o.ID, Generation: o.FileGeneration, Deleted: o.Marker, Headers: make(map[string]string)}
 	if withAttributes {
 		e.Replaced = true
 		e.Meta = o.Meta
@@ -37,7 +43,7 @@ func (s *Store) envelope(at location, o *index.Object, withAttributes bool) (map
 
 	// The envelope needs the generation of the version only if it differs from that of the file. o.Generation is 0
 	// while the content is still being sent. Then the footer gets it later.
-	hasOwnGeneration := o.Generation != 0 && o.Generation != o.Envelope
+	hasOwnGeneration := o.Generation != 0 && o.Generation != o.FileGeneration
 	if withAttributes || hasOwnGeneration {
 		e.Headers[ownGeneration] = strconv.FormatUint(o.Generation, 10)
 	}
@@ -69,7 +75,7 @@ func footerRecord(at location, o *index.Object) seal.Record {
 	headers := maps.Clone(o.Headers)
 
 	// The generation in the envelope is not that of the version, so the footer records the latter.
-	if o.Generation != o.Envelope {
+	if o.Generation != o.FileGeneration {
 		if headers == nil {
 			headers = make(map[string]string, 1)
 		}
@@ -91,7 +97,7 @@ func footerRecord(at location, o *index.Object) seal.Record {
 // source returns a Source that reads the stored object of o. It compares the metadata in each response with o.
 func (s *Store) source(at location, o *index.Object) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
-		body, info, err := s.backend.Get(ctx, at.file(o.Envelope), off, n)
+		body, info, err := s.backend.Get(ctx, at.file(o.FileGeneration), off, n)
 		if err != nil {
 			return nil, err
 		}
@@ -124,7 +130,7 @@ func (s *Store) checkStored(at location, o *index.Object, info upstream.Info) er
 		return err
 	}
 
-	sameEnvelope := e.Object == o.ID && e.Generation == o.Envelope && e.Deleted == o.Marker
+	sameEnvelope := e.Object == o.ID && e.Generation == o.FileGeneration && e.Deleted == o.Marker
 	if !sameEnvelope || info.Size != o.Sealed {
 		return ErrOther
 	}
@@ -146,9 +152,9 @@ func (s *Store) unchangedSource(name string, info upstream.Info) seal.Source {
 	}
 }
 
-// inspectWith opens the envelope and the footer of a file, and checks that they belong together. It returns the row for
-// the index, and the table of parts if the object was uploaded in parts.
-func (s *Store) inspectWith(
+// readDescription opens the envelope and the footer of a file, and checks that they belong together. It returns the row
+// for the index, and the table of parts if the object was uploaded in parts.
+func (s *Store) readDescription(
 	ctx context.Context, at location, info upstream.Info, src seal.Source,
 ) (*index.Object, []seal.Part, error) {
 	e, err := s.openEnvelope(at, info)
@@ -177,7 +183,7 @@ func (s *Store) inspectWith(
 func describe(at location, info upstream.Info, e seal.Envelope, stored *seal.Object) (*index.Object, error) {
 	footer := stored.Record()
 	o := &index.Object{
-		Generation: e.Generation, Envelope: e.Generation, Version: at.version, Marker: e.Deleted,
+		Generation: e.Generation, FileGeneration: e.Generation, Version: at.version, Marker: e.Deleted,
 		Size: stored.Size(), ETag: footer.ETag, Modified: footer.Created.UnixNano(), ID: e.Object, Sealed: info.Size,
 		Header: stored.Key().Header(), Headers: footer.Headers, Meta: footer.Meta,
 	}

@@ -22,8 +22,9 @@ type file struct {
 	stamp      string // see [index.Object.Stamp]; "" outside of a comparison
 }
 
-// withFiles adds the generations of files to the front of generations, unless generations already contains them.
-func withFiles(generations []uint64, files []file) []uint64 {
+// prependGenerations adds the generations of files to the front of generations, unless generations already contains
+// them.
+func prependGenerations(generations []uint64, files []file) []uint64 {
 	var others []uint64
 	for _, f := range files {
 		if !slices.Contains(generations, f.generation) {
@@ -52,7 +53,7 @@ func (s *Store) allFiles(ctx context.Context, at location, known uint64, lost bo
 	if known != 0 {
 		generations = []uint64{known}
 	}
-	generations = withFiles(generations, s.strays.files(at))
+	generations = prependGenerations(generations, s.strays.files(at))
 
 	// After a complete comparison, only a lost version can have further files. Otherwise, ask the backend.
 	if s.compared.Load() && !lost {
@@ -60,11 +61,11 @@ func (s *Store) allFiles(ctx context.Context, at location, known uint64, lost bo
 	}
 
 	listed, err := s.listFiles(ctx, at)
-	return withFiles(generations, listed), err
+	return prependGenerations(generations, listed), err
 }
 
-// sweep deletes files of a location in their order. After an error, it remembers the remaining ones as strays.
-func (s *Store) sweep(ctx context.Context, at location, generations []uint64) error {
+// deleteFiles deletes files of a location in their order. After an error, it remembers the remaining ones as strays.
+func (s *Store) deleteFiles(ctx context.Context, at location, generations []uint64) error {
 	for i, generation := range generations {
 		if err := s.deleteFile(ctx, at.file(generation)); err != nil {
 			s.strays.add(at, generations[i:]...)
@@ -89,12 +90,12 @@ func (s *Store) deleteFile(ctx context.Context, name string) error {
 // It returns the last error, and stops early if the backend is unavailable.
 func (s *Store) reconcileStrays(ctx context.Context, before time.Time) error {
 	var lastErr error
-	for at, of := range s.strays.snapshot() {
+	for at, pending := range s.strays.snapshot() {
 		var err error
-		if of.last.Before(before) {
+		if pending.lastFailure.Before(before) {
 			err = s.locked(ctx, at, func() error { return s.finishStrays(ctx, at) })
 		} else {
-			err = s.reconcileDeleted(ctx, at, of.files)
+			err = s.reconcileDeleted(ctx, at, pending.files)
 		}
 		if err != nil {
 			lastErr = fmt.Errorf("looking for the files of failed requests: %w", err)
@@ -111,20 +112,20 @@ func (s *Store) finishStrays(ctx context.Context, at location) error {
 	files := s.strays.take(at)
 	err := s.reconcile(ctx, at, files, reconcileOptions{})
 	if err != nil {
-		s.strays.add(at, withFiles(nil, files)...)
+		s.strays.add(at, prependGenerations(nil, files)...)
 	}
 	return err
 }
 
 // reconcileDeleted deletes those of the files that have arrived although their version was deleted afterwards.
 func (s *Store) reconcileDeleted(ctx context.Context, at location, files []file) error {
-	deleted, err := s.index.Deletion(at.Name())
+	deletedUpTo, err := s.index.Deletion(at.Name())
 	if err != nil {
 		return err
 	}
 
 	// Keep only the files that the deletion covers. The others were written after it.
-	covered := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.generation > deleted })
+	covered := slices.DeleteFunc(slices.Clone(files), func(f file) bool { return f.generation > deletedUpTo })
 	if len(covered) == 0 {
 		return nil
 	}
@@ -140,8 +141,8 @@ type strays struct {
 
 // straysOf are the strays of one location.
 type straysOf struct {
-	files []file
-	last  time.Time
+	files       []file
+	lastFailure time.Time
 }
 
 func (s *strays) add(at location, generations ...uint64) {
@@ -157,7 +158,7 @@ func (s *strays) add(at location, generations ...uint64) {
 			files = append(files, f)
 		}
 	}
-	s.all[at] = straysOf{files: files, last: time.Now()}
+	s.all[at] = straysOf{files: files, lastFailure: time.Now()}
 }
 
 func (s *strays) files(at location) []file {

@@ -267,7 +267,7 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 	o := *v.Object
 	o.Stamp = ""
 	o.Deleting = false
-	o.Envelope, err = dst.index.Next()
+	o.FileGeneration, err = dst.index.Next()
 	if err != nil {
 		return err
 	}
@@ -333,12 +333,12 @@ func (s *Store) sendCopy(
 	}
 	o.ID = key.ID()
 	o.Header = key.Header()
-	options, err := s.putOptions(at, o, false)
+	options, err := s.putOptions(at, o, attributesInFooter)
 	if err != nil {
 		return err
 	}
 
-	name := at.file(o.Envelope)
+	name := at.file(o.FileGeneration)
 	if o.Size <= smallObject {
 		var sealed bytes.Buffer
 		if err := sealCopy(&sealed, key, at, o, parts, content); err != nil {

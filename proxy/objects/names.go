@@ -39,7 +39,7 @@ func (at location) Name() index.Name {
 	return index.Name{Bucket: at.bucket, Key: at.key, Version: at.version}
 }
 
-// file returns the name of one stored object. For a version, generation is [index.Object.Envelope].
+// file returns the name of one stored object. For a version, generation is [index.Object.FileGeneration].
 func (at location) file(generation uint64) string {
 	return fmt.Sprintf("%s%0*x", at.name, generationDigits, generation)
 }
@@ -131,7 +131,7 @@ func IsVersionID(s string) bool {
 
 const versionIDSize = 32
 
-func newVersion() string {
+func newRandomID() string {
 	var b [versionIDSize / 2]byte
 	rand.Read(b[:])
 	return hex.EncodeToString(b[:])

@@ -70,7 +70,7 @@ func (s *Store) streamPart(ctx context.Context, in *incomingPart) error {
 		return err
 	}
 
-	name := at.file(upload.Object.Envelope)
+	name := at.file(upload.Object.FileGeneration)
 	request := startTransfer(func(sealed io.Reader) (err error) {
 		size := seal.SealedSize(in.body.Size())
 		part.BackendETag, err = s.backend.PutPart(ctx, name, upload.BackendID, part.Number, sealed, size)
@@ -113,7 +113,7 @@ func uploadEnded(err error) error {
 // spoolPart encrypts a part into a durable file in the spool, and adds the part to the index.
 func (s *Store) spoolPart(ctx context.Context, in *incomingPart) (err error) {
 	// The random ending keeps concurrent attempts for the same part apart.
-	in.part.Spool = fmt.Sprintf("%s-%d-%s", in.upload.ID, in.part.Number, newVersion())
+	in.part.Spool = fmt.Sprintf("%s-%d-%s", in.upload.ID, in.part.Number, newRandomID())
 	path := filepath.Join(s.spoolDir(), in.part.Spool)
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -204,17 +204,17 @@ func (s *Store) UploadVersion(bucket, key, id string) string {
 	if u, err := s.Upload(bucket, key, id); err == nil {
 		return u.Object.Version
 	}
-	if done, err := s.completed(bucket, key, id); err == nil && done != nil {
+	if done, err := s.completedObject(bucket, key, id); err == nil && done != nil {
 		return done.Version
 	}
 
-	// Complete reports the reason.
+	// The upload is unknown or unreadable. [Store.Complete] reports this.
 	return ""
 }
 
-// completed returns the object that an upload has created, or nil. The id of an upload ends with a part of the id of
-// its object; see newUploadID.
-func (s *Store) completed(bucket, key, id string) (*index.Object, error) {
+// completedObject returns the object that an upload has created, or nil. The id of an upload ends with a part of the id
+// of its object; see newUploadID.
+func (s *Store) completedObject(bucket, key, id string) (*index.Object, error) {
 	return s.index.Find(bucket, key, func(o *index.Object) bool { return strings.HasSuffix(id, uploadEnding(o.ID)) })
 }
 
@@ -230,7 +230,7 @@ func (s *Store) Complete(ctx context.Context, w *Write, id string, choose Choose
 
 	u, err := s.Upload(w.Bucket, w.Key, id)
 	if errors.Is(err, index.ErrNoUpload) {
-		done, findErr := s.completed(w.Bucket, w.Key, id)
+		done, findErr := s.completedObject(w.Bucket, w.Key, id)
 		if findErr != nil || done != nil {
 			return done, findErr
 		}
@@ -286,7 +286,7 @@ func (s *Store) assemble(ctx context.Context, w *Write, u *index.Upload, chosen 
 	}
 
 	return o, s.replace(ctx, w, at, o, table, func(ctx context.Context) error {
-		return uploadEnded(s.join(ctx, at, u, key, chosen.Parts, table))
+		return uploadEnded(s.joinParts(ctx, at, u, key, chosen.Parts, table))
 	})
 }
 
@@ -315,9 +315,9 @@ func describeParts(u *index.Upload, chosen Choice) []seal.Part {
 	return table
 }
 
-// join sends the footer and makes the object of an upload visible. If the last part is in the spool, join sends it
-// together with the footer.
-func (s *Store) join(
+// joinParts sends the footer and makes the object of an upload visible. If the last part is in the spool, joinParts
+// sends it together with the footer.
+func (s *Store) joinParts(
 	ctx context.Context, at location, u *index.Upload, key *seal.ObjectKey, parts []index.Part, table []seal.Part,
 ) error {
 	o := &u.Object
@@ -353,7 +353,7 @@ func (s *Store) join(
 		body = io.MultiReader(f, body)
 	}
 
-	name := at.file(o.Envelope)
+	name := at.file(o.FileGeneration)
 	etag, err := s.backend.PutPart(ctx, name, u.BackendID, number, body, size)
 	if err != nil {
 		return err

@@ -76,7 +76,7 @@ func (s *Store) Begin(ctx context.Context, w *Write) error {
 		return err
 	}
 	if bucket.Versioning == "Enabled" {
-		w.version = newVersion()
+		w.version = newRandomID()
 	}
 	return nil
 }
@@ -136,11 +136,11 @@ func (s *Store) putSealed(
 	}
 	setSealing(o, sealer, int64(sealed.Len()))
 
-	options, err := s.putOptions(at, o, false)
+	options, err := s.putOptions(at, o, attributesInFooter)
 	if err != nil {
 		return err
 	}
-	_, err = s.backend.Put(ctx, at.file(o.Envelope), bytes.NewReader(sealed.Bytes()), o.Sealed, options)
+	_, err = s.backend.Put(ctx, at.file(o.FileGeneration), bytes.NewReader(sealed.Bytes()), o.Sealed, options)
 	return err
 }
 
@@ -150,7 +150,7 @@ func (s *Store) putSealed(
 func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body, o *index.Object) (err error) {
 	// The envelope is sent before the content, so the file needs its generation and the id of the object now. The
 	// version gets its own, later generation in replace.
-	o.Envelope, err = s.index.Next()
+	o.FileGeneration, err = s.index.Next()
 	if err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body,
 		return err
 	}
 	o.ID = key.ID()
-	options, err := s.putOptions(at, o, false)
+	options, err := s.putOptions(at, o, attributesInFooter)
 	if err != nil {
 		return err
 	}
@@ -169,7 +169,7 @@ func (s *Store) putStream(ctx context.Context, w *Write, at location, body Body,
 	}
 
 	// Begin the request. It sends whatever the sealer writes.
-	name := at.file(o.Envelope)
+	name := at.file(o.FileGeneration)
 	sending, stopSending := context.WithCancel(ctx)
 	defer stopSending()
 	request := startTransfer(func(sealed io.Reader) error {
@@ -216,7 +216,7 @@ func streamSize(body Body, o *index.Object, at location) (int64, error) {
 	// will differ from that of the envelope, which adds a header to the footer, so the trial needs such a value, too.
 	trial := *o
 	setContent(&trial, body.Digests())
-	trial.Generation = o.Envelope + 1
+	trial.Generation = o.FileGeneration + 1
 	footer, err := seal.FooterSize(footerRecord(at, &trial))
 	return seal.SealedSize(body.Size()) + int64(footer), err
 }

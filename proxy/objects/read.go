@@ -105,7 +105,8 @@ func (s *Store) refreshLocked(ctx context.Context, v *Version, failed error) (ag
 	if known == nil {
 		return true, nil
 	}
-	return false, errors.Join(failed, s.mark(ctx, v.at, known, true, ""))
+	const lost, noStamp = true, ""
+	return false, errors.Join(failed, s.mark(ctx, v.at, known, lost, noStamp))
 }
 
 // unchangedRow returns v as the index has it now. It returns nil if v was replaced, changed or deleted.

@@ -20,9 +20,9 @@ const smallSealed = 128 << 10
 
 // reconcileOptions says why and how [Store.reconcile] looks at the files of a location.
 type reconcileOptions struct {
-	deleted  bool // this endpoint has tried to delete the object
-	takeover bool // another endpoint may have written or deleted it
-	rebuild  bool // the index was empty, so adopt need not search it
+	triedToDelete bool // this endpoint has tried to delete the object
+	takeover      bool // another endpoint may have written or deleted it
+	rebuild       bool // the index was empty, so adopt need not search it
 
 	read    Selection         // the versions whose content is verified, too
 	foreign func(name string) // gets the files that belong to no version; may be nil
@@ -30,11 +30,11 @@ type reconcileOptions struct {
 
 // survey is what [Store.adopt] has found out about the files of a location.
 type survey struct {
-	known      *index.Object // the version in the index; nil if there is none
-	inspected  bool          // the description of known was just read from its file
-	deleted    uint64        // see [index.Index.Deletion]
-	outdated   []uint64      // files that were replaced or deleted
-	unreadable []file        // files that do not open, except that of known
+	known       *index.Object // the version in the index; nil if there is none
+	inspected   bool          // the description of known was just read from its file
+	deletedUpTo uint64        // see [index.Index.Deletion]
+	outdated    []uint64      // files that were replaced or deleted
+	unreadable  []file        // files that do not open, except that of known
 }
 
 // reconcile compares one version in the index with its file, and with the given files of its location. It is the only
@@ -71,7 +71,7 @@ func (s *Store) reconcile(ctx context.Context, at location, files []file, how re
 	if found.known != nil && found.known.Lost {
 		return nil
 	}
-	return s.sweepOutdated(ctx, at, found.outdated, how)
+	return s.deleteOutdated(ctx, at, found.outdated, how)
 }
 
 // reconcileListed is like reconcile, for all files that the backend lists for a location.
@@ -93,7 +93,7 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 			return found, err
 		}
 	}
-	found.deleted, err = s.index.Deletion(at.Name())
+	found.deletedUpTo, err = s.index.Deletion(at.Name())
 	if err != nil {
 		return found, err
 	}
@@ -101,7 +101,7 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 	for _, f := range files {
 		// Skip the file of the known version, unless the file did not open, and its row was made from the name alone.
 		old := found.known
-		isKnown := old != nil && old.Envelope == f.generation
+		isKnown := old != nil && old.FileGeneration == f.generation
 		if isKnown && old.Described() {
 			continue
 		}
@@ -110,7 +110,7 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 		switch {
 		case errors.Is(err, upstream.ErrNotExist):
 			continue
-		case s.damaged(ctx, err):
+		case s.isDamage(ctx, err):
 			if !isKnown {
 				found.unreadable = append(found.unreadable, f)
 			}
@@ -120,9 +120,9 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 		}
 
 		// The file is outdated if a deletion covers it, or if the index has a newer one.
-		written := max(stored.Generation, stored.Envelope)
+		written := max(stored.Generation, stored.FileGeneration)
 		isNewest := isKnown || old == nil || stored.Newer(old)
-		if written <= found.deleted || !isNewest {
+		if written <= found.deletedUpTo || !isNewest {
 			found.outdated = append(found.outdated, f.generation)
 			continue
 		}
@@ -135,7 +135,7 @@ func (s *Store) adopt(ctx context.Context, at location, files []file, how reconc
 			return found, err
 		}
 		if old != nil && !isKnown {
-			found.outdated = append(found.outdated, old.Envelope)
+			found.outdated = append(found.outdated, old.FileGeneration)
 		}
 		found.known = stored
 		found.inspected = true
@@ -152,7 +152,7 @@ func (s *Store) reconcileUnreadable(at location, found *survey, f file, how reco
 		return err
 	}
 	plausible := rival == nil && (f.generation>>epochBits) <= s.epoch.number
-	isNewest := f.generation > found.deleted && (found.known == nil || f.generation > found.known.Generation)
+	isNewest := f.generation > found.deletedUpTo && (found.known == nil || f.generation > found.known.Generation)
 	if !how.takeover || !plausible || !isNewest {
 		s.leaveForeign(at.file(f.generation), how)
 		return nil
@@ -160,7 +160,7 @@ func (s *Store) reconcileUnreadable(at location, found *survey, f file, how reco
 
 	// The size is only an estimate. It is not 0, because clients do not download empty objects.
 	o := &index.Object{
-		Generation: f.generation, Envelope: f.generation, Version: at.version,
+		Generation: f.generation, FileGeneration: f.generation, Version: at.version,
 		Size: max(f.size, 1), Modified: time.Now().UnixNano(), Lost: true,
 	}
 	s.index.Seen(f.generation)
@@ -186,7 +186,7 @@ func (s *Store) reconcileKnown(
 
 	// Only a file in the listing of a comparison has a stamp.
 	var stamp string
-	if i := slices.IndexFunc(files, func(f file) bool { return f.generation == o.Envelope }); i >= 0 {
+	if i := slices.IndexFunc(files, func(f file) bool { return f.generation == o.FileGeneration }); i >= 0 {
 		stamp = files[i].stamp
 	}
 
@@ -201,21 +201,22 @@ func (s *Store) reconcileKnown(
 
 	// Verify the content if the caller has selected it. Also verify a lost version, which may be back. Only a
 	// comparison has the time for this.
-	readContent := how.read.has(at.file(o.Envelope)) || (o.Lost && stamp != "")
+	inComparison := stamp != ""
+	readContent := how.read.has(at.file(o.FileGeneration)) || (o.Lost && inComparison)
 	if err == nil && readContent {
 		err = s.verify(ctx, at, o)
 	}
 
 	// An error that shows neither loss nor damage, such as a timeout, says nothing about the file.
 	gone := errors.Is(err, upstream.ErrNotExist)
-	if err != nil && !gone && !s.damaged(ctx, err) {
+	if err != nil && !gone && !s.isDamage(ctx, err) {
 		return err
 	}
 
 	// A missing file is no loss if this or another endpoint has deleted it. But an endpoint deletes older files first.
 	// If one is left, the backend has been rolled back.
 	deletedByOther := how.takeover && !o.Lost && len(found.outdated) == 0
-	o.Deleting = o.Deleting || how.deleted
+	o.Deleting = o.Deleting || how.triedToDelete
 	if gone && (o.Deleting || deletedByOther) {
 		c := s.index.Change()
 		c.DropObject(at.bucket, at.key, o)
@@ -231,18 +232,18 @@ func (s *Store) reconcileKnown(
 
 // checkFile compares the envelope and the size of the file of o with o.
 func (s *Store) checkFile(ctx context.Context, at location, o *index.Object) error {
-	info, err := s.backend.Head(ctx, at.file(o.Envelope))
+	info, err := s.backend.Head(ctx, at.file(o.FileGeneration))
 	if err != nil {
 		return err
 	}
 	return s.checkStored(at, o, info)
 }
 
-// sweepOutdated deletes files that were replaced or deleted. If the backend refuses this, they are foreign, so that the
-// objects can still be used.
-func (s *Store) sweepOutdated(ctx context.Context, at location, generations []uint64, how reconcileOptions) error {
+// deleteOutdated deletes files that were replaced or deleted. If the backend refuses this, they are foreign, so that
+// the objects can still be used.
+func (s *Store) deleteOutdated(ctx context.Context, at location, generations []uint64, how reconcileOptions) error {
 	for _, generation := range generations {
-		err := s.sweep(ctx, at, []uint64{generation})
+		err := s.deleteFiles(ctx, at, []uint64{generation})
 		if err == nil {
 			continue
 		}
@@ -257,7 +258,7 @@ func (s *Store) sweepOutdated(ctx context.Context, at location, generations []ui
 // mark records in the index whether a version is lost, and the stamp of its file.
 func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost bool, stamp string) error {
 	if lost {
-		// Another endpoint may have deleted it.
+		// If another endpoint has taken over, it may have deleted the file. That is no loss.
 		if err := s.CheckEpoch(ctx); err != nil {
 			return err
 		}
@@ -268,17 +269,22 @@ func (s *Store) mark(ctx context.Context, at location, o *index.Object, lost boo
 	return c.CommitLater()
 }
 
-// recordDeletion adds to c that the files of a location are deleted up to some generation, so that adopt refuses them.
-//
-// sure means that this endpoint has asked for the deletion. Then the record covers all writes so far, even failed ones,
-// and generation is not used. Otherwise, the backend may only have hidden the version with this generation. Then the
-// record covers only older writes, so that the version can come back.
-func (s *Store) recordDeletion(c *index.Change, at location, generation uint64, sure bool) {
-	upTo := generation - 1
-	if sure {
-		upTo = s.index.Last()
+// recordOwnDeletion adds to c that this endpoint has deleted a location. From then on, adopt refuses the files of all
+// writes so far, even of failed writes that arrive late.
+func (s *Store) recordOwnDeletion(c *index.Change, at location) {
+	c.PutDeletion(at.Name(), s.index.Last())
+}
+
+// recordDeletion adds to c that the version with this generation is gone. ownDeletion means that this endpoint has
+// asked for the deletion.
+func (s *Store) recordDeletion(c *index.Change, at location, generation uint64, ownDeletion bool) {
+	if ownDeletion {
+		s.recordOwnDeletion(c, at)
+		return
 	}
-	c.PutDeletion(at.Name(), upTo)
+
+	// The backend may only have hidden the version. Refuse only older writes, so that the version can come back.
+	c.PutDeletion(at.Name(), generation-1)
 }
 
 // bucketSurvey is what [Store.reconcileBucket] has found out.
@@ -297,29 +303,29 @@ func (s *Store) reconcileBucket(
 		return found, err
 	}
 	if found.known == nil {
-		return found, s.sweepOutdated(ctx, at, outdated, how)
+		return found, s.deleteOutdated(ctx, at, outdated, how)
 	}
 
 	// Check the file of the settings that the index has.
 	_, err = s.readBucket(ctx, at.file(found.known.Generation))
 	gone := errors.Is(err, upstream.ErrNotExist)
-	if err != nil && !gone && !s.damaged(ctx, err) {
+	if err != nil && !gone && !s.isDamage(ctx, err) {
 		return found, err
 	}
 
 	// A missing file is no loss if an endpoint has deleted the bucket. If an older file is left, the backend has been
 	// rolled back instead.
 	deletedByOther := how.takeover && len(outdated) == 0
-	if gone && (how.deleted || deletedByOther) {
+	if gone && (how.triedToDelete || deletedByOther) {
 		c := s.index.Change()
 		c.DropBucket(at.bucket)
-		s.recordDeletion(c, at, found.known.Generation, how.deleted)
+		s.recordDeletion(c, at, found.known.Generation, how.triedToDelete)
 		found.known = nil
 		return found, c.Commit()
 	}
 
 	found.lost = err != nil
-	return found, s.sweepOutdated(ctx, at, outdated, how)
+	return found, s.deleteOutdated(ctx, at, outdated, how)
 }
 
 // adoptBucket is like adopt, for the settings of a bucket. It also returns the files that were replaced or deleted.
@@ -330,7 +336,7 @@ func (s *Store) adoptBucket(
 	if err != nil && !errors.Is(err, index.ErrNoBucket) {
 		return found, nil, err
 	}
-	deleted, err := s.index.Deletion(at.Name())
+	deletedUpTo, err := s.index.Deletion(at.Name())
 	if err != nil {
 		return found, nil, err
 	}
@@ -345,12 +351,12 @@ func (s *Store) adoptBucket(
 		switch {
 		case errors.Is(err, upstream.ErrNotExist):
 			continue
-		case s.damaged(ctx, err):
+		case s.isDamage(ctx, err):
 			found.damaged = append(found.damaged, f.generation)
 			continue
 		case err != nil:
 			return found, nil, err
-		case stored.Generation <= deleted, old != nil && stored.Generation < old.Generation:
+		case stored.Generation <= deletedUpTo, old != nil && stored.Generation < old.Generation:
 			outdated = append(outdated, f.generation)
 			continue
 		}
@@ -375,10 +381,10 @@ func (s *Store) inspect(ctx context.Context, at location, f file) (*index.Object
 	if err != nil {
 		return nil, nil, err
 	}
-	o, parts, err := s.inspectWith(ctx, at, info, src)
+	o, parts, err := s.readDescription(ctx, at, info, src)
 
 	// The name of a file is not authenticated, so its generation must match the envelope.
-	if err == nil && o.Envelope != f.generation {
+	if err == nil && o.FileGeneration != f.generation {
 		return nil, nil, ErrOther
 	}
 	return o, parts, err

@@ -16,7 +16,7 @@
 //   - A generation is a number that grows with each write. It orders the versions of a key.
 //   - A file is an object in the backend. Its name is a location and a generation, so each write creates a new file.
 //   - The envelope is sealed metadata of a file. It binds the content to its location, and repeats the generation in
-//     the file's name. The field [index.Object.Envelope] is this generation, not the envelope itself. It differs from
+//     the file's name. This generation is [index.Object.FileGeneration]. It differs from
 //     [index.Object.Generation] if the file began before the version became visible, or was written again later.
 //   - The footer is the encrypted end of a file. It contains the ETag, the checksum and the attributes.
 //   - An epoch is the time in which one endpoint is the only writer of the backend. In a takeover, an endpoint imports
@@ -25,6 +25,7 @@
 //     the write has arrived. To reconcile is to correct the index by the files of a location.
 //   - A version is lost if its file is missing or damaged, and sound otherwise. A file is foreign if it belongs to no
 //     version. A stray is a file that a failed write or deletion may have left.
+//   - A stamp is the ETag, size and time of a file in a listing. It shows whether the file has changed.
 //   - The spool is a local folder for encrypted parts of uploads that cannot be sent yet.
 package objects
 
@@ -234,9 +235,9 @@ func (s *Store) CheckRoom(removal bool) error {
 	return nil
 }
 
-// damaged reports whether err means that the backend cannot return an object as this endpoint wrote it. Trying again
+// isDamage reports whether err means that the backend cannot return an object as this endpoint wrote it. Trying again
 // does not help.
-func (s *Store) damaged(ctx context.Context, err error) bool {
+func (s *Store) isDamage(ctx context.Context, err error) bool {
 	// EIO means a bad sector, unless the whole disk is gone. A disk that still works can say that an unused name does
 	// not exist.
 	if errors.Is(err, syscall.EIO) {
@@ -248,7 +249,7 @@ func (s *Store) damaged(ctx context.Context, err error) bool {
 	return doesNotOpen || errors.Is(err, upstream.ErrDamaged)
 }
 
-// missingOrDamaged reports whether err means that a file does not exist, or is [Store.damaged].
+// missingOrDamaged reports whether err means that a file does not exist, or is [Store.isDamage].
 func (s *Store) missingOrDamaged(ctx context.Context, err error) bool {
-	return s.damaged(ctx, err) || errors.Is(err, upstream.ErrNotExist)
+	return s.isDamage(ctx, err) || errors.Is(err, upstream.ErrNotExist)
 }

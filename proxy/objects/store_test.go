@@ -233,7 +233,7 @@ func TestMultipart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, id := range []string{u.ID, newVersion()} {
+	for _, id := range []string{u.ID, newRandomID()} {
 		if err := os.WriteFile(filepath.Join(s.spoolDir(), id+"-7-left-by-a-crash"), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}

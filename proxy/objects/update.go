@@ -46,7 +46,7 @@ func (s *Store) rewrite(ctx context.Context, v *Version, headers map[string]stri
 	o.Headers = headers
 	o.Stamp = ""
 	o.Deleting = false
-	o.Envelope, err = s.index.Next()
+	o.FileGeneration, err = s.index.Next()
 	if err != nil {
 		return err
 	}

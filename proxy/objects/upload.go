@@ -45,13 +45,13 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 	o.ID = key.ID()
 	o.Header = key.Header()
 	o.Version = w.version
-	o.Envelope, err = s.index.Next()
+	o.FileGeneration, err = s.index.Next()
 	if err != nil {
 		return nil, err
 	}
 
 	// The envelope is sent now, because the backend does not allow a change later.
-	options, err := s.putOptions(at, o, false)
+	options, err := s.putOptions(at, o, attributesInFooter)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func (s *Store) StartUpload(ctx context.Context, w *Write, algorithm, kind strin
 	u := &index.Upload{
 		ID: newUploadID(now, o.ID), Started: now.UnixNano(), Object: *o, Algorithm: algorithm, Type: kind,
 	}
-	u.BackendID, err = s.backend.StartMultipart(ctx, at.file(o.Envelope), options)
+	u.BackendID, err = s.backend.StartMultipart(ctx, at.file(o.FileGeneration), options)
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +122,7 @@ func (s *Store) endUpload(ctx context.Context, bucket, key string, u *index.Uplo
 	if err != nil {
 		return err
 	}
-	if err := s.backend.AbortMultipart(ctx, at.file(u.Object.Envelope), u.BackendID); err != nil {
+	if err := s.backend.AbortMultipart(ctx, at.file(u.Object.FileGeneration), u.BackendID); err != nil {
 		return err
 	}
 

@@ -68,13 +68,13 @@ func (s *Store) replaceLocked(
 	}
 
 	// The version gets its place in the order of writes. A file that is already being sent has an earlier generation in
-	// o.Envelope. Any other file gets the generation of its version.
+	// o.FileGeneration. Any other file gets the generation of its version.
 	o.Version = at.version
 	o.Generation, err = s.index.Next()
 	if err != nil {
 		return err
 	}
-	o.Envelope = cmp.Or(o.Envelope, o.Generation)
+	o.FileGeneration = cmp.Or(o.FileGeneration, o.Generation)
 	return s.writeVersion(ctx, at, old, o, parts, do)
 }
 
@@ -108,7 +108,7 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 	// Collect the generations of the files that are deleted after the write.
 	var replaced []uint64
 	if old != nil {
-		replaced = []uint64{old.Envelope}
+		replaced = []uint64{old.FileGeneration}
 	}
 	if old != nil && old.Lost {
 		// The backend may have an older file instead.
@@ -116,28 +116,31 @@ func (s *Store) writeVersion(ctx context.Context, at location, old, o *index.Obj
 		if err != nil {
 			return err
 		}
-		replaced = withFiles(replaced, listed)
+		replaced = prependGenerations(replaced, listed)
 	}
 
 	// All attempts to complete an upload have the same file, and the index may have adopted an earlier one.
-	replaced = slices.DeleteFunc(replaced, func(file uint64) bool { return file == o.Envelope })
+	replaced = slices.DeleteFunc(replaced, func(file uint64) bool { return file == o.FileGeneration })
 
-	keep := func(c *index.Change) { c.ReplaceObject(at.bucket, at.key, old, o, parts) }
-	if err := s.write(ctx, at, o.Envelope, do, keep); err != nil {
+	updateIndex := func(c *index.Change) { c.ReplaceObject(at.bucket, at.key, old, o, parts) }
+	if err := s.write(ctx, at, o.FileGeneration, do, updateIndex); err != nil {
 		return err
 	}
 
 	// The write has succeeded. If the deletion fails, Tidy repeats it.
-	_ = s.sweep(ctx, at, replaced)
+	_ = s.deleteFiles(ctx, at, replaced)
 	return nil
 }
 
-// write creates the file with a generation, or deletes the files of a location if the generation is 0. It records the
-// intent and calls do. Then it calls keep, which adds the result to a change of the index, and commits this change.
-// The caller holds the lock of the key and has called resolve. Once do has returned nil, the result is committed even
-// if the client is gone.
+// noNewFile is the generation that makes [Store.write] record a deletion.
+const noNewFile = 0
+
+// write creates the file with a generation, or deletes the files of a location if the generation is noNewFile. It
+// records the intent and calls do. Then it calls updateIndex, which adds the result to a change of the index, and
+// commits this change. The caller holds the lock of the key and has called resolve. Once do has returned nil, the
+// result is committed even if the client is gone.
 func (s *Store) write(
-	ctx context.Context, at location, generation uint64, do backendChange, keep func(*index.Change),
+	ctx context.Context, at location, generation uint64, do backendChange, updateIndex func(*index.Change),
 ) error {
 	// Only the endpoint of the current epoch may write.
 	if err := s.CheckEpoch(ctx); err != nil {
@@ -162,7 +165,7 @@ func (s *Store) write(
 	}
 
 	c := s.index.Change()
-	keep(c)
+	updateIndex(c)
 	c.Resolve(at.name)
 	return c.Commit()
 }
@@ -186,7 +189,7 @@ func (s *Store) resolve(ctx context.Context, at location) error {
 		return nil
 	}
 
-	isDeletion := intent.File == 0
+	isDeletion := intent.File == noNewFile
 	var files []file
 	if !isDeletion {
 		files = []file{{generation: intent.File}}
@@ -194,7 +197,7 @@ func (s *Store) resolve(ctx context.Context, at location) error {
 		// If the file is missing now, it may still arrive.
 		s.strays.add(at, intent.File)
 	}
-	if err := s.reconcile(ctx, at, files, reconcileOptions{deleted: isDeletion}); err != nil {
+	if err := s.reconcile(ctx, at, files, reconcileOptions{triedToDelete: isDeletion}); err != nil {
 		return fmt.Errorf("resolving an unfinished write: %w", err)
 	}
 

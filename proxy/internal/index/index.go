@@ -342,11 +342,11 @@ func get[T any](ix *Index, key []byte) (*T, error) {
 		return nil, err
 	}
 	v := new(T)
-	return v, ix.open(key, raw, v)
+	return v, ix.openRow(key, raw, v)
 }
 
-// open decrypts the value of a row, and decodes it into v. If this fails, it marks the index as damaged.
-func (ix *Index) open(key, value []byte, v any) error {
+// openRow decrypts the value of a row, and decodes it into v. If this fails, it marks the index as damaged.
+func (ix *Index) openRow(key, value []byte, v any) error {
 	if err := ix.decode(key, value, v); err != nil {
 		ix.damaged.Store(true)
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -380,7 +380,7 @@ func scan[T any](ix *Index, prefix, from []byte, fn func(key []byte, v *T) (more
 	}
 	for ok := rows.SeekGE(from); ok; ok = rows.Next() {
 		v := new(T)
-		if err := ix.open(rows.Key(), rows.Value(), v); err != nil {
+		if err := ix.openRow(rows.Key(), rows.Value(), v); err != nil {
 			return err
 		}
 		more, err := fn(rows.Key(), v)

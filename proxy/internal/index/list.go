@@ -49,13 +49,13 @@ func (ix *Index) List(bucket string, q Query) (Page, error) {
 		previous = key
 		return Entry{Key: key, Object: o}, "", match
 	}
-	return walk(ix, rowObject, bucket, q, ix.start(rowObject, bucket, q), current)
+	return walk(ix, rowObject, bucket, q, ix.firstRowKey(rowObject, bucket, q), current)
 }
 
 // Versions returns a page of all versions in a bucket, the newest of a key first. If id is not "", the page begins
 // after the version id of the key q.After.
 func (ix *Index) Versions(bucket string, q Query, id string) (Page, error) {
-	from := ix.start(rowObject, bucket, q)
+	from := ix.firstRowKey(rowObject, bucket, q)
 	previous := ""
 	if q.After != "" && id != "" {
 		o, err := ix.Version(bucket, q.After, id)
@@ -82,7 +82,7 @@ func (ix *Index) Versions(bucket string, q Query, id string) (Page, error) {
 // Uploads returns a page of the unfinished uploads in a bucket, ordered by key and then by start. If id is not "", the
 // page begins after the upload id of the key q.After.
 func (ix *Index) Uploads(bucket string, q Query, id string) (Page, error) {
-	from := ix.start(rowUpload, bucket, q)
+	from := ix.firstRowKey(rowUpload, bucket, q)
 	if q.After != "" && id != "" {
 		from = append(uploadKey(bucket, q.After, id), 0)
 	}
@@ -91,8 +91,8 @@ func (ix *Index) Uploads(bucket string, q Query, id string) (Page, error) {
 	})
 }
 
-// start is the first row that a query may return.
-func (ix *Index) start(kind byte, bucket string, q Query) []byte {
+// firstRowKey is the first row that a query may return.
+func (ix *Index) firstRowKey(kind byte, bucket string, q Query) []byte {
 	switch {
 	case q.After == "":
 		return prefixKey(kind, bucket, q.Prefix)

@@ -13,22 +13,22 @@ const NullVersion = "null"
 // Object is one version of an object. With it, the endpoint can answer HEAD and LIST without the backend, and GET with
 // one request to the backend.
 type Object struct {
-	Generation uint64            `cbor:"1,keyasint"`           // of the write that made the version visible
-	Version    string            `cbor:"2,keyasint,omitempty"` // "" is the null version
-	Marker     bool              `cbor:"3,keyasint,omitempty"` // a delete marker
-	Size       int64             `cbor:"4,keyasint,omitempty"`
-	ETag       string            `cbor:"5,keyasint,omitempty"`
-	Modified   int64             `cbor:"6,keyasint,omitempty"` // ns since 1970
-	ID         seal.ObjectID     `cbor:"7,keyasint,omitempty"`
-	Sealed     int64             `cbor:"8,keyasint,omitempty"`  // size in the backend
-	Header     []byte            `cbor:"9,keyasint,omitempty"`  // contains the sealed data key
-	Salt       [32]byte          `cbor:"10,keyasint,omitempty"` // if the object has one part
-	PartCount  int               `cbor:"11,keyasint,omitempty"` // of a multipart object
-	Envelope   uint64            `cbor:"12,keyasint,omitempty"` // generation in the envelope and in the file name
-	Headers    map[string]string `cbor:"13,keyasint,omitempty"` // lower-case names
-	Meta       map[string]string `cbor:"14,keyasint,omitempty"`
-	Checksum   seal.Checksum     `cbor:"15,keyasint,omitzero"`  // a delete marker has none
-	Lost       bool              `cbor:"16,keyasint,omitempty"` // the backend does not return this version
+	Generation     uint64            `cbor:"1,keyasint"`           // of the write that made the version visible
+	Version        string            `cbor:"2,keyasint,omitempty"` // "" is the null version
+	Marker         bool              `cbor:"3,keyasint,omitempty"` // a delete marker
+	Size           int64             `cbor:"4,keyasint,omitempty"`
+	ETag           string            `cbor:"5,keyasint,omitempty"`
+	Modified       int64             `cbor:"6,keyasint,omitempty"` // ns since 1970
+	ID             seal.ObjectID     `cbor:"7,keyasint,omitempty"`
+	Sealed         int64             `cbor:"8,keyasint,omitempty"`  // size in the backend
+	Header         []byte            `cbor:"9,keyasint,omitempty"`  // contains the sealed data key
+	Salt           [32]byte          `cbor:"10,keyasint,omitempty"` // if the object has one part
+	PartCount      int               `cbor:"11,keyasint,omitempty"` // of a multipart object
+	FileGeneration uint64            `cbor:"12,keyasint,omitempty"` // generation in the envelope and in the file name
+	Headers        map[string]string `cbor:"13,keyasint,omitempty"` // lower-case names
+	Meta           map[string]string `cbor:"14,keyasint,omitempty"`
+	Checksum       seal.Checksum     `cbor:"15,keyasint,omitzero"`  // a delete marker has none
+	Lost           bool              `cbor:"16,keyasint,omitempty"` // the backend does not return this version
 
 	// Stamp is how a listing of the backend showed the file when it was last verified.
 	Stamp string `cbor:"17,keyasint,omitempty"`
@@ -74,12 +74,12 @@ func (o *Object) Newer(old *Object) bool {
 	if o.Generation != old.Generation {
 		return o.Generation > old.Generation
 	}
-	return o.Envelope > old.Envelope
+	return o.FileGeneration > old.FileGeneration
 }
 
 // Same reports whether o and other are the same version in the same state.
 func (o *Object) Same(other *Object) bool {
-	return o.Generation == other.Generation && o.Envelope == other.Envelope
+	return o.Generation == other.Generation && o.FileGeneration == other.FileGeneration
 }
 
 // Bucket describes a bucket. The backend has a sealed copy.

@@ -48,24 +48,24 @@ func (s *chunkSigner) verify(kind, body, got string) error {
 // It returns the bytes of a chunk before its signature is verified. So the caller must not make them visible before
 // io.EOF.
 type ChunkReader struct {
-	source   *bufio.Reader
-	signer   *chunkSigner // nil: chunks are not signed
-	trailing bool         // a trailer follows the last chunk
+	source     *bufio.Reader
+	signer     *chunkSigner // nil: chunks are not signed
+	hasTrailer bool         // a trailer follows the last chunk
 
-	left    int64 // bytes left in this chunk
-	sum     hash.Hash
-	given   string // signature in the header of this chunk
-	trailer map[string]string
-	err     error
+	left           int64 // bytes left in this chunk
+	sum            hash.Hash
+	chunkSignature string // signature in the header of this chunk
+	trailer        map[string]string
+	err            error
 }
 
 // NewChunkReader decodes the body of a request whose payload is Chunked.
 func NewChunkReader(r io.Reader, p Payload) *ChunkReader {
 	c := &ChunkReader{
-		source:   bufio.NewReaderSize(r, 64<<10),
-		signer:   p.signer,
-		trailing: p.Kind != SignedChunks,
-		trailer:  make(map[string]string),
+		source:     bufio.NewReaderSize(r, 64<<10),
+		signer:     p.signer,
+		hasTrailer: p.Kind != SignedChunks,
+		trailer:    make(map[string]string),
 	}
 	if c.signer != nil {
 		c.sum = sha256.New()
@@ -81,7 +81,7 @@ func (c *ChunkReader) Read(b []byte) (int, error) {
 		return 0, c.err
 	}
 	if c.left == 0 {
-		c.err = c.next()
+		c.err = c.readChunkHeader()
 		if c.err != nil {
 			return 0, c.err
 		}
@@ -100,14 +100,14 @@ func (c *ChunkReader) Read(b []byte) (int, error) {
 		err = c.endChunk()
 	}
 	if err != nil {
-		c.err = cut(err)
+		c.err = incompleteIfEOF(err)
 	}
 	return n, c.err
 }
 
-// next reads the header of the next chunk. It returns io.EOF after the last one.
-func (c *ChunkReader) next() error {
-	line, err := c.line()
+// readChunkHeader reads the header of the next chunk. It returns io.EOF after the last one.
+func (c *ChunkReader) readChunkHeader() error {
+	line, err := c.readLine()
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (c *ChunkReader) next() error {
 	}
 
 	c.left = int64(left)
-	c.given = strings.TrimPrefix(extension, "chunk-signature=")
+	c.chunkSignature = strings.TrimPrefix(extension, "chunk-signature=")
 	if c.left > 0 {
 		return nil
 	}
@@ -127,7 +127,7 @@ func (c *ChunkReader) next() error {
 	if err := c.verify(); err != nil {
 		return err
 	}
-	if err := c.end(); err != nil {
+	if err := c.readTrailer(); err != nil {
 		return err
 	}
 	return io.EOF
@@ -139,12 +139,12 @@ func (c *ChunkReader) verify() error {
 		return nil
 	}
 	defer c.sum.Reset()
-	return c.signer.verify("PAYLOAD", sha256Hex("")+"\n"+hex.EncodeToString(c.sum.Sum(nil)), c.given)
+	return c.signer.verify("PAYLOAD", sha256Hex("")+"\n"+hex.EncodeToString(c.sum.Sum(nil)), c.chunkSignature)
 }
 
 // endChunk reads the CRLF after the bytes of a chunk, and verifies the chunk.
 func (c *ChunkReader) endChunk() error {
-	line, err := c.line()
+	line, err := c.readLine()
 	if err != nil {
 		return err
 	}
@@ -154,20 +154,20 @@ func (c *ChunkReader) endChunk() error {
 	return c.verify()
 }
 
-// end reads the rest of the body: the trailer, its signature and an empty line. It refuses other data.
+// readTrailer reads the rest of the body: the trailer, its signature and an empty line. It refuses other data.
 //
 // Some clients omit the empty line if there is no trailer. minio-go ends the lines of its trailer with LF alone, and
 // adds empty lines.
-func (c *ChunkReader) end() error {
+func (c *ChunkReader) readTrailer() error {
 	rest, err := io.ReadAll(io.LimitReader(c.source, maxTrailer+1))
 	if err != nil {
-		return cut(err)
+		return incompleteIfEOF(err)
 	}
 	if len(rest) > maxTrailer {
 		return s3.ErrMalformedTrailer
 	}
 	endsWithEmptyLine := strings.HasSuffix("\n"+string(rest), "\n\r\n")
-	if !endsWithEmptyLine && (c.trailing || len(rest) > 0) {
+	if !endsWithEmptyLine && (c.hasTrailer || len(rest) > 0) {
 		return errIncompleteBody
 	}
 
@@ -178,7 +178,7 @@ func (c *ChunkReader) end() error {
 			continue
 		}
 		name, value, ok := strings.Cut(line, ":")
-		if !ok || !c.trailing {
+		if !ok || !c.hasTrailer {
 			return s3.ErrMalformedTrailer
 		}
 		name = strings.ToLower(strings.TrimSpace(name))
@@ -197,8 +197,8 @@ func (c *ChunkReader) end() error {
 	return c.signer.verify("TRAILER", sha256Hex(signed), signature)
 }
 
-// line reads a line without its CRLF.
-func (c *ChunkReader) line() (string, error) {
+// readLine reads a line without its CRLF.
+func (c *ChunkReader) readLine() (string, error) {
 	var b []byte
 	for {
 		part, err := c.source.ReadSlice('\n')
@@ -210,7 +210,7 @@ func (c *ChunkReader) line() (string, error) {
 			break
 		}
 		if !errors.Is(err, bufio.ErrBufferFull) {
-			return "", cut(err)
+			return "", incompleteIfEOF(err)
 		}
 	}
 
@@ -221,8 +221,8 @@ func (c *ChunkReader) line() (string, error) {
 	return line, nil
 }
 
-// cut translates the error of a connection that ended within the body.
-func cut(err error) error {
+// incompleteIfEOF translates the error of a connection that ended within the body.
+func incompleteIfEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errIncompleteBody
 	}
