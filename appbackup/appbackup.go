@@ -163,7 +163,7 @@ type Status struct {
 func (b *Backup) Status() (Status, error) {
 	s, err := b.loadState()
 	if err != nil {
-		return Status{}, coded(context.Background(), err)
+		return Status{}, withCode(context.Background(), err)
 	}
 	return Status{State: s.State, Last: s.Last}, nil
 }

@@ -47,7 +47,7 @@ func CheckDrive(ctx context.Context, drive Drive) error {
 	check := &driveCheck{drive: drive, folder: checkFolder + strings.ToLower(rand.Text()) + "/"}
 	err := check.run(ctx)
 	cleanupErr := check.cleanUp(ctx)
-	return coded(ctx, cmp.Or(err, cleanupErr))
+	return withCode(ctx, cmp.Or(err, cleanupErr))
 }
 
 // driveCheck is one run of [CheckDrive].

@@ -95,7 +95,7 @@ func (c *call) takeOver(ctx context.Context) error {
 		return err
 	}
 
-	greatest = max(greatest, n.of(c.Profile.Repository).Claim)
+	greatest = max(greatest, n.entryOf(c.Profile.Repository).Claim)
 	c.Claim, err = greatest.next()
 	if err != nil {
 		return err
@@ -108,14 +108,14 @@ func (c *call) takeOver(ctx context.Context) error {
 	// Postpone the first upkeep. For an hour, the drive may list only a part of the old phone's last backup, and the
 	// upkeep would take this for damage.
 	c.Maintained = time.Now()
-	return c.saveEntry(ctx, n, position{})
+	return c.saveEntry(ctx, n, noNewBackup)
 }
 
 // checkOwner returns [ErrMoved] or [ErrNoBackup] unless the drive shows that this phone owns the backup.
 //
 // The phone owns the backup while its claim exists, no claim is greater, and the drive has no newer repository.
 func (c *call) checkOwner(ctx context.Context) error {
-	newest, err := c.look(ctx)
+	newest, err := c.newestProfile(ctx)
 	if errors.Is(err, keyring.ErrNotSetUp) {
 		return errClaimGone
 	}
@@ -162,6 +162,9 @@ type position struct {
 	Order time.Time `json:"order"` // see [snapshot.Snapshot.Order]
 	Time  time.Time `json:"time"`
 }
+
+// noNewBackup makes [call.saveEntry] keep the backup that the note names already.
+var noNewBackup position
 
 func positionOf(s *snapshot.Snapshot) position {
 	return position{Claim: claimOf(s), Order: s.Order().UTC(), Time: s.Time.UTC()}

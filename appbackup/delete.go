@@ -43,16 +43,16 @@ func (b *Backup) Find(ctx context.Context) (found Found, err error) {
 
 // findInDrive describes the newest repository in the drive, from its public profile and the listing.
 func (c *call) findInDrive(ctx context.Context) (Found, error) {
-	there, err := c.look(ctx)
+	profile, err := c.newestProfile(ctx)
 	if err != nil {
 		return Found{}, err
 	}
-	objects, err := c.objectsOf(ctx, there.Repository)
+	objects, err := c.objectsOf(ctx, profile.Repository)
 	if err != nil {
 		return Found{}, err
 	}
 
-	found := Found{ID: there.Repository.String(), Password: there.Has(keyring.MethodPassword)}
+	found := Found{ID: profile.Repository.String(), Password: profile.Has(keyring.MethodPassword)}
 	for _, o := range objects {
 		found.Size += o.Size
 		if snapshot.IsObject(o.Name) && o.ModTime.After(found.Time) {
@@ -138,7 +138,7 @@ var errOtherID = fmt.Errorf("%w: Find does not return this ID", ErrInput)
 // backups of a computer, and a repository that is not the newest in the drive. In the state [On], the phone must still
 // be the owner. inDrive means that the drive has objects of the repository.
 func (c *call) checkDeletable(ctx context.Context, repository seal.ID, inDrive bool, n note) error {
-	newest, err := c.look(ctx)
+	newest, err := c.newestProfile(ctx)
 	driveIsEmpty := errors.Is(err, keyring.ErrNotSetUp)
 	if err != nil && !driveIsEmpty {
 		return err
@@ -173,7 +173,7 @@ func (c *call) checkNotMoved(ctx context.Context, repository seal.ID, n note) er
 	if repository != c.Profile.Repository {
 		return fmt.Errorf("%w: this is the backup of another phone", ErrMoved)
 	}
-	if err := c.checkEntry(n.of(repository)); err != nil {
+	if err := c.checkNotOvertaken(n.entryOf(repository)); err != nil {
 		return err
 	}
 	if err := c.openRepo(); err != nil {
@@ -207,12 +207,13 @@ func (c *call) deletePassword(ctx context.Context) error {
 // data. The profiles go last, so that Find describes what is left.
 func (c *call) deleteObjects(ctx context.Context, repository seal.ID, objects []upstream.Info) error {
 	rank := func(o upstream.Info) int {
+		isProfile := path.Ext(o.Name) == path.Ext(keyring.ProfileName)
 		switch {
 		case strings.HasPrefix(o.Name, claimsFolder):
 			return 0
 		case snapshot.IsObject(o.Name):
 			return 1
-		case path.Ext(o.Name) != path.Ext(keyring.ProfileName):
+		case !isProfile:
 			return 2
 		}
 		return 3

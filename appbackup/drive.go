@@ -74,9 +74,11 @@ func newDriveBackend(drive Drive, recentFile string, failed func(error)) *driveB
 	}
 }
 
-// ask sends a request, and repeats it after temporary errors. Its errors are those of package upstream.
-func ask[T any](ctx context.Context, b *driveBackend, what string, request func() (T, error)) (result T, err error) {
-	// The system starts a backup again when the network is back, so a long task does not wait for it.
+// askDrive sends a request, and repeats it after temporary errors. Its errors are those of package upstream.
+func askDrive[T any](
+	ctx context.Context, b *driveBackend, what string, request func() (T, error),
+) (result T, err error) {
+	// Limit the attempts even in a long task, because the phone starts the backup again when the network is back.
 	failures := 0
 	again := func(error) bool {
 		failures++
@@ -134,16 +136,17 @@ func backendErrorKind(err error) error {
 	return upstream.ErrUnavailable
 }
 
-// onlyDenied makes each error temporary that does not match [ErrDenied]. So a failed listing is never an empty drive.
-func onlyDenied(err error) error {
+// temporaryUnlessDenied keeps only the text of an error, unless it matches [ErrDenied]. [backendErrorKind] then takes
+// the error for a temporary one. So a failed listing never looks like an empty drive.
+func temporaryUnlessDenied(err error) error {
 	if err == nil || errors.Is(err, ErrDenied) {
 		return err
 	}
 	return errors.New(err.Error())
 }
 
-// view calls read while it holds b.mu. If the last listing is too old, it lists the drive first.
-func (b *driveBackend) view(ctx context.Context, read func()) error {
+// withListing calls read while it holds b.mu. If the last listing is too old, it lists the drive first.
+func (b *driveBackend) withListing(ctx context.Context, read func()) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
@@ -170,19 +173,19 @@ func (b *driveBackend) age(ctx context.Context, name string) (age time.Duration,
 	if err != nil {
 		return 0, err
 	}
-	err = b.view(ctx, func() { age = b.latest.Sub(o.Time) })
+	err = b.withListing(ctx, func() { age = b.latest.Sub(o.Time) })
 	return age, err
 }
 
 // list fills b.objects from a listing, and adds the recent changes of this phone. The caller holds b.mu.
 func (b *driveBackend) list(ctx context.Context) error {
 	began := time.Now()
-	all, err := ask(ctx, b, "Drive.List", func() ([]Object, error) {
+	all, err := askDrive(ctx, b, "Drive.List", func() ([]Object, error) {
 		all, err := b.drive.List(ctx)
 		if slices.ContainsFunc(all, func(o Object) bool { return o.ID == "" || o.Size < 0 }) {
 			return nil, errors.New("an object has no ID, or a negative size")
 		}
-		return slices.Clone(all), onlyDenied(err)
+		return slices.Clone(all), temporaryUnlessDenied(err)
 	})
 	if err != nil {
 		return err
@@ -264,7 +267,7 @@ func (b *driveBackend) copies(ctx context.Context, name string) (all []Object, e
 	if err := upstream.CheckName(name); err != nil {
 		return nil, err
 	}
-	err = b.view(ctx, func() { all = slices.Clone(b.objects[name]) })
+	err = b.withListing(ctx, func() { all = slices.Clone(b.objects[name]) })
 	return all, err
 }
 
@@ -323,7 +326,7 @@ func (b *driveBackend) send(ctx context.Context, name string, body io.Reader, si
 		return Object{}, err
 	}
 
-	id, err := ask(ctx, b, "Drive.Put of "+name, func() (string, error) {
+	id, err := askDrive(ctx, b, "Drive.Put of "+name, func() (string, error) {
 		id, err := b.drive.Put(ctx, name, content)
 		if err == nil && id == "" {
 			return "", errors.New("it has returned no ID")
@@ -331,7 +334,7 @@ func (b *driveBackend) send(ctx context.Context, name string, body io.Reader, si
 		if errors.Is(err, ErrFull) {
 			return "", err
 		}
-		return id, onlyDenied(err)
+		return id, temporaryUnlessDenied(err)
 	})
 	return Object{ID: id, Name: name, Size: int64(len(content)), Time: time.Now()}, err
 }
@@ -368,7 +371,8 @@ func (b *driveBackend) Delete(ctx context.Context, name string) error {
 
 func (b *driveBackend) remove(ctx context.Context, objects []Object) error {
 	for _, o := range objects {
-		_, err := ask(ctx, b, "Drive.Delete of "+o.Name, func() (any, error) { return nil, b.drive.Delete(ctx, o.ID) })
+		request := func() (any, error) { return nil, b.drive.Delete(ctx, o.ID) }
+		_, err := askDrive(ctx, b, "Drive.Delete of "+o.Name, request)
 		if err != nil && !errors.Is(err, upstream.ErrNotExist) {
 			return err
 		}
@@ -402,7 +406,7 @@ func (b *driveBackend) read(ctx context.Context, o Object, offset, length int64)
 		return nil, nil
 	}
 
-	return ask(ctx, b, "Drive.Get of "+o.Name, func() ([]byte, error) {
+	return askDrive(ctx, b, "Drive.Get of "+o.Name, func() ([]byte, error) {
 		data, err := b.drive.Get(ctx, o.ID, offset, length)
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
@@ -410,7 +414,7 @@ func (b *driveBackend) read(ctx context.Context, o Object, offset, length int64)
 		case err == nil && int64(len(data)) != length:
 			return nil, fmt.Errorf("it has returned %d bytes, not %d", len(data), length)
 		}
-		return data, onlyDenied(err)
+		return data, temporaryUnlessDenied(err)
 	})
 }
 
@@ -429,7 +433,7 @@ func (r contextReader) Read(p []byte) (int, error) {
 
 func (b *driveBackend) List(ctx context.Context, prefix, after string, visit func(upstream.Info) error) error {
 	var found []Object
-	err := b.view(ctx, func() {
+	err := b.withListing(ctx, func() {
 		for name, copies := range b.objects {
 			if len(copies) > 0 && name > after && strings.HasPrefix(name, prefix) {
 				found = append(found, copies[len(copies)-1])

@@ -81,9 +81,9 @@ var causes = []struct {
 	{seal.ErrKey, ErrWrongKey},
 }
 
-// coded returns err as the public methods return it. The result wraps no error of another package, because these are
+// withCode returns err as the public methods return it. The result wraps no error of another package, because these are
 // not stable.
-func coded(ctx context.Context, err error) error {
+func withCode(ctx context.Context, err error) error {
 	if err == nil {
 		return nil
 	}

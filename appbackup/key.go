@@ -33,7 +33,7 @@ func (c *call) prepareKey() error {
 	if c.Key != nil {
 		return nil
 	}
-	if err := c.begin(seal.NewKey()); err != nil {
+	if err := c.resetState(seal.NewKey()); err != nil {
 		return err
 	}
 	return c.save()
@@ -64,8 +64,8 @@ func (b *Backup) TurnOnWithKey(ctx context.Context, typed string) error {
 
 // prepareRepository chooses the repository of a new backup. It returns [ErrExists] if the user has another one.
 func (c *call) prepareRepository(ctx context.Context) error {
-	there, err := c.look(ctx)
-	if err == nil && there.Repository != c.Profile.Repository {
+	inDrive, err := c.newestProfile(ctx)
+	if err == nil && inDrive.Repository != c.Profile.Repository {
 		return fmt.Errorf("%w: the drive has a backup", ErrExists)
 	}
 	if err != nil && !errors.Is(err, keyring.ErrNotSetUp) {
@@ -113,7 +113,7 @@ func (c *call) turnOn(ctx context.Context) error {
 	if err := c.takeOver(ctx); err != nil {
 		return err
 	}
-	if err := c.eraseCopies(); err != nil {
+	if err := c.eraseOtherStates(); err != nil {
 		return err
 	}
 
@@ -141,7 +141,7 @@ func (c *call) syncKeyFiles(ctx context.Context) error {
 	if !c.hasPassword() {
 		return nil
 	}
-	return c.syncHalf(ctx)
+	return c.syncDriveHalf(ctx)
 }
 
 // UnlockWithKey changes the state from [Off] to [Restoring]. Call [Backup.Restore] next. It changes nothing in the
@@ -164,13 +164,13 @@ func (b *Backup) UnlockWithKey(ctx context.Context, typed string) error {
 		if err != nil {
 			return err
 		}
-		return c.adopt(key, profile)
+		return c.enterRestoring(key, profile)
 	})
 }
 
-// adopt changes the state to [Restoring]. It sends no request, because the vault may not return the key again.
-func (c *call) adopt(key seal.Key, profile keyring.Profile) error {
-	if err := c.begin(key); err != nil {
+// enterRestoring changes the state to [Restoring]. It sends no request, because the vault may not return the key again.
+func (c *call) enterRestoring(key seal.Key, profile keyring.Profile) error {
+	if err := c.resetState(key); err != nil {
 		return err
 	}
 
@@ -179,7 +179,7 @@ func (c *call) adopt(key seal.Key, profile keyring.Profile) error {
 	if err := c.save(); err != nil {
 		return err
 	}
-	return c.eraseCopies()
+	return c.eraseOtherStates()
 }
 
 // TurnOff removes the key from this phone, in any state, and changes the state to [Off]. The backup and its password

@@ -28,8 +28,8 @@ type entry struct {
 	Card       string   `json:"card,omitempty"`  // its code is masked with the object halfName
 }
 
-// of returns the entry of a repository, or the zero value.
-func (n note) of(repository seal.ID) entry {
+// entryOf returns the entry of a repository, or the zero value.
+func (n note) entryOf(repository seal.ID) entry {
 	for _, e := range n.Entries {
 		if e.Repository == repository {
 			return e
@@ -38,7 +38,7 @@ func (n note) of(repository seal.ID) entry {
 	return entry{}
 }
 
-func (n note) has(repository seal.ID) bool { return n.of(repository).Claim != "" }
+func (n note) has(repository seal.ID) bool { return n.entryOf(repository).Claim != "" }
 
 func (n note) without(repository seal.ID) note {
 	others := slices.DeleteFunc(slices.Clone(n.Entries), func(e entry) bool { return e.Repository == repository })
@@ -99,8 +99,8 @@ func (c *call) saveNote(ctx context.Context, n note) error {
 	return nil
 }
 
-// ownNote returns the note, or [ErrMoved] if it shows that this phone is not the owner.
-func (c *call) ownNote(ctx context.Context) (note, error) {
+// loadNoteAsOwner returns the note, or [ErrMoved] if it shows that this phone is not the owner.
+func (c *call) loadNoteAsOwner(ctx context.Context) (note, error) {
 	n, err := c.loadNote(ctx)
 	switch {
 	case err != nil:
@@ -108,12 +108,12 @@ func (c *call) ownNote(ctx context.Context) (note, error) {
 	case len(n.Entries) > 0 && !n.has(c.Profile.Repository):
 		return note{}, fmt.Errorf("%w: the account belongs to another backup", ErrMoved)
 	}
-	return n, c.checkEntry(n.of(c.Profile.Repository))
+	return n, c.checkNotOvertaken(n.entryOf(c.Profile.Repository))
 }
 
-// checkEntry returns [ErrMoved] if an entry shows a later owner, or a backup that a copy of this state has made. Such a
-// copy has the same device key. For example, iOS keeps the Keychain when it returns a phone to an earlier day.
-func (c *call) checkEntry(e entry) error {
+// checkNotOvertaken returns [ErrMoved] if an entry shows a later owner, or a backup that a copy of this state has made.
+// Such a copy has the same device key. For example, iOS keeps the Keychain when it returns a phone to an earlier day.
+func (c *call) checkNotOvertaken(e entry) error {
 	switch {
 	case e.Claim > c.Claim:
 		return errRestoredElsewhere
@@ -125,13 +125,13 @@ func (c *call) checkEntry(e entry) error {
 
 // updateNote is like saveEntry, but only if this phone is still the owner.
 func (c *call) updateNote(ctx context.Context, newest position) error {
-	n, err := c.ownNote(ctx)
+	n, err := c.loadNoteAsOwner(ctx)
 	if err != nil {
 		return err
 	}
 
 	// Save the state before the note. Otherwise, a kill could leave a note that is ahead of the state, and
-	// [call.checkEntry] would take the state for an old copy.
+	// [call.checkNotOvertaken] would take the state for an old copy.
 	if newest.Order.After(c.Noted) {
 		c.Noted = newest.Order
 		if err := c.save(); err != nil {
@@ -144,7 +144,7 @@ func (c *call) updateNote(ctx context.Context, newest position) error {
 // saveEntry saves n with this phone's claim and card, and with the backup newest. It keeps the old card if this phone
 // knows none, and the old backup if newest is zero.
 func (c *call) saveEntry(ctx context.Context, n note, newest position) error {
-	old := n.of(c.Profile.Repository)
+	old := n.entryOf(c.Profile.Repository)
 	updated := entry{
 		Repository: c.Profile.Repository,
 		Claim:      c.Claim,

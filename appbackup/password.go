@@ -85,7 +85,7 @@ func (b *Backup) SetPassword(ctx context.Context, password string) error {
 		if err := c.checkOwner(ctx); err != nil {
 			return err
 		}
-		if _, err := c.ownNote(ctx); err != nil {
+		if _, err := c.loadNoteAsOwner(ctx); err != nil {
 			return err
 		}
 
@@ -98,12 +98,12 @@ func (b *Backup) SetPassword(ctx context.Context, password string) error {
 		if err := c.save(); err != nil {
 			return err
 		}
-		return c.updateNote(ctx, position{})
+		return c.updateNote(ctx, noNewBackup)
 	})
 }
 
-// checkInput returns [ErrInput] if a password cannot be right.
-func (c *call) checkInput(password string) error {
+// checkPasswordInput returns [ErrInput] if a password cannot be right.
+func (c *call) checkPasswordInput(password string) error {
 	if c.config.Account == nil {
 		return fmt.Errorf("%w: a password needs Config.Account", ErrInput)
 	}
@@ -120,7 +120,7 @@ func (c *call) checkInput(password string) error {
 }
 
 func (c *call) checkNewPassword(password string) error {
-	if err := c.checkInput(password); err != nil {
+	if err := c.checkPasswordInput(password); err != nil {
 		return err
 	}
 	return strength.Check(password, client.NormalizePassword)
@@ -172,7 +172,7 @@ func (c *call) register(ctx context.Context, password string) error {
 	if err != nil {
 		return err
 	}
-	registration, err := vault.Register(ctx, password, false)
+	registration, err := vault.Register(ctx, password, client.RequireSpare)
 	if err != nil {
 		return fmt.Errorf("storing the password: %w", err)
 	}
@@ -182,19 +182,19 @@ func (c *call) register(ctx context.Context, password string) error {
 	return nil
 }
 
-// half returns the drive's half of the card's code. It follows from the key, so it is the same for each card.
-func (c *call) half() protocol.Code { return protocol.CardHalf(c.key.Bytes()) }
+// driveHalf returns the drive's half of the card's code. It follows from the key, so it is the same for each card.
+func (c *call) driveHalf() protocol.Code { return protocol.CardHalf(c.key.Bytes()) }
 
 // setCard keeps the account's half of a card for the note.
 func (c *call) setCard(card client.Card) {
-	card.Code = card.Code.XOR(c.half())
+	card.Code = card.Code.XOR(c.driveHalf())
 	c.Card = card.String()
 }
 
-// syncHalf writes the drive's half, unless the drive has it.
-func (c *call) syncHalf(ctx context.Context) error {
+// syncDriveHalf writes the drive's half, unless the drive has it.
+func (c *call) syncDriveHalf(ctx context.Context) error {
 	name := keyring.Folder(c.Profile.Repository) + halfName
-	want := c.half().String() + "\n"
+	want := c.driveHalf().String() + "\n"
 	there, _, err := c.get(ctx, name)
 	if err != nil || there == want {
 		return err
@@ -211,14 +211,14 @@ func (c *call) syncHalf(ctx context.Context) error {
 // [ErrInput] if the backup has no password, or belongs to another account.
 func (b *Backup) UnlockWithPassword(ctx context.Context, password string) error {
 	return b.do(ctx, Off, func(c *call, ctx context.Context) error {
-		if err := c.checkInput(password); err != nil {
+		if err := c.checkPasswordInput(password); err != nil {
 			return err
 		}
-		there, err := c.look(ctx)
+		profile, err := c.newestProfile(ctx)
 		if err != nil {
 			return err
 		}
-		card, err := c.joinHalves(ctx, there)
+		card, err := c.joinHalves(ctx, profile)
 		if err != nil {
 			return err
 		}
@@ -229,10 +229,10 @@ func (b *Backup) UnlockWithPassword(ctx context.Context, password string) error 
 		}
 
 		// The profile in the drive is lost or forged. The key works without it, so make a new profile.
-		if !there.Describes(key) {
-			there = keyring.NewProfile(key.Keys(there.Repository), profileHost, time.Now())
+		if !profile.Describes(key) {
+			profile = keyring.NewProfile(key.Keys(profile.Repository), profileHost, time.Now())
 		}
-		if err := c.adopt(key, withMethod(there, keyring.MethodPassword)); err != nil {
+		if err := c.enterRestoring(key, withMethod(profile, keyring.MethodPassword)); err != nil {
 			return err
 		}
 		if err := recovery.Save(c.vaultClient()); err != nil {
@@ -244,17 +244,17 @@ func (b *Backup) UnlockWithPassword(ctx context.Context, password string) error 
 
 // joinHalves returns the card of a repository. It combines the half of the code in the account's note with the half in
 // the drive.
-func (c *call) joinHalves(ctx context.Context, repository keyring.Profile) (client.Card, error) {
+func (c *call) joinHalves(ctx context.Context, profile keyring.Profile) (client.Card, error) {
 	n, err := c.loadNote(ctx)
 	if err != nil {
 		return client.Card{}, err
 	}
-	card, err := client.ParseCard(n.of(repository.Repository).Card)
+	card, err := client.ParseCard(n.entryOf(profile.Repository).Card)
 	if err != nil {
 		return client.Card{}, fmt.Errorf("%w: this account has no password for the backup in this drive", ErrInput)
 	}
 
-	text, _, err := c.get(ctx, keyring.Folder(repository.Repository)+halfName)
+	text, _, err := c.get(ctx, keyring.Folder(profile.Repository)+halfName)
 	if err != nil {
 		return client.Card{}, err
 	}
@@ -328,7 +328,7 @@ func (c *call) checkVault(ctx context.Context) error {
 	if err := c.save(); err != nil {
 		return err
 	}
-	if err := c.updateNote(ctx, position{}); err != nil {
+	if err := c.updateNote(ctx, noNewBackup); err != nil {
 		return err
 	}
 

@@ -87,7 +87,7 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 	if err != nil {
 		return nil, nil, err
 	}
-	newestInNote := n.of(c.Profile.Repository).Newest
+	newestInNote := n.entryOf(c.Profile.Repository).Newest
 
 	// Damage to some snapshots does not end the search, because it may not affect the chosen backup.
 	all, listErr := c.repo.Snapshots(ctx)
@@ -138,7 +138,8 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 	return chosen, newest, ctx.Err()
 }
 
-// candidates returns the backups of the greatest claim that has one before a time. A zero time means any time.
+// candidates returns the backups that began before a time. If several phones have such backups, it returns only those
+// of the latest owner, whose claim is the greatest. A zero time means any time.
 func (c *call) candidates(complete []*snapshot.Snapshot, before time.Time) (all []choose.Backup) {
 	var greatest claim
 	for _, s := range complete {

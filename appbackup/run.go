@@ -47,14 +47,14 @@ func (c *call) run(ctx context.Context) error {
 	}
 
 	// An account that does not answer must not prevent the backup. The update of the note reports it.
-	if _, err := c.ownNote(ctx); errors.Is(err, ErrMoved) {
+	if _, err := c.loadNoteAsOwner(ctx); errors.Is(err, ErrMoved) {
 		return err
 	}
 
 	s, err := c.backUp(ctx)
 	if errors.Is(err, upstream.ErrFull) && isDue(c.Maintained) {
 		// Only the upkeep frees space. If it fails, too, the full drive is still the reason.
-		_ = c.clean(ctx)
+		_ = c.forgetAndPrune(ctx)
 	}
 
 	// A snapshot that lacks some files comes with an error, but is recorded nevertheless.
@@ -96,12 +96,12 @@ func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 		return nil, err
 	}
 
-	files := newAppSource(ctx, c.path(exportDir), c.config.Files, c.stop)
+	areas := newAppSource(ctx, c.path(exportDir), c.config.Files, c.stop)
 	s, report, err := c.repo.Backup(ctx, backup.BackupOptions{
 		Source:     source,
 		Path:       source,
 		Host:       string(c.Claim),
-		Files:      files,
+		Files:      areas,
 		WatchFiles: true,
 		Every:      checkpointEvery,
 		Progress:   c.progress,
@@ -118,9 +118,9 @@ func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 		return nil, err
 	}
 
-	if files.files != nil && files.files.database.Load() != nil {
+	if areas.files != nil && areas.files.database.Load() != nil {
 		const text = "%w: Files contains the database %s; move it out of Files, and copy it in Export"
-		return s, fmt.Errorf(text, ErrInput, *files.files.database.Load())
+		return s, fmt.Errorf(text, ErrInput, *areas.files.database.Load())
 	}
 	if len(report.Failed) > 0 {
 		first := report.Failed[0]

@@ -35,14 +35,15 @@ type area struct {
 	// other files. It is nil for Files.
 	failed func(error)
 
-	// salt changes the inodes of the export in each run, so that the engine reads it even if times and sizes are the same.
-	salt uint64
+	// inodeSalt changes the inodes of the export in each run, so that the engine reads it even if times and sizes are
+	// the same.
+	inodeSalt uint64
 
 	database atomic.Pointer[string] // the name of a database in Files that was left out
 }
 
 func newAppSource(run context.Context, export, files string, exportFailed func(error)) *appSource {
-	s := &appSource{run: run, export: &area{path: export, failed: exportFailed, salt: rand.Uint64()}}
+	s := &appSource{run: run, export: &area{path: export, failed: exportFailed, inodeSalt: rand.Uint64()}}
 	if files != "" {
 		s.files = &area{path: files}
 	}
@@ -70,7 +71,7 @@ func (s *appSource) open(name string) (areaDir, error) {
 	}
 
 	dir, err := osfs.Open(a.path)
-	return areaDir{a, dir}, a.report(err)
+	return areaDir{a, dir}, a.stopOnExportError(err)
 }
 
 // Dir opens the folder of an area, which stays open until the run ends; see [areaTop].
@@ -110,9 +111,9 @@ func (*appSource) Close() error                         { return nil }
 
 func (a *area) isExport() bool { return a.failed != nil }
 
-// report returns err. If err means that the export cannot be read, report also ends the backup. The end of a file is no
-// such error, and neither is a missing file, because the engine also asks for names that need not exist.
-func (a *area) report(err error) error {
+// stopOnExportError returns err. If err means that the export cannot be read, it also ends the backup. The end of a
+// file is no such error, and neither is a missing file, because the engine also asks for names that need not exist.
+func (a *area) stopOnExportError(err error) error {
 	if a.isExport() && err != nil && err != io.EOF && !errors.Is(err, fs.ErrNotExist) {
 		a.failed(fmt.Errorf("%w: reading the export: %v", ErrFailed, err))
 	}
@@ -129,9 +130,9 @@ func (a *area) simplify(e *tree.Entry) {
 	// The number of the file system belongs only to hard links and mounts, which are removed above.
 	e.Device = 0
 
-	// A new inode makes the engine read a file of the export again. The salt of Files is 0, which changes nothing.
+	// A new inode makes the engine read a file of the export again. The inodeSalt of Files is 0, which changes nothing.
 	if e.Type == tree.File {
-		e.Inode ^= a.salt
+		e.Inode ^= a.inodeSalt
 	}
 }
 
@@ -145,12 +146,12 @@ func (d areaDir) Close() error { return d.dir.Close() }
 
 func (d areaDir) Names() ([]string, error) {
 	names, err := d.dir.Names()
-	return names, d.report(err)
+	return names, d.stopOnExportError(err)
 }
 
 func (d areaDir) Stat(name string, e *tree.Entry) error {
 	defer d.simplify(e)
-	return d.report(d.dir.Stat(name, e))
+	return d.stopOnExportError(d.dir.Stat(name, e))
 }
 
 // Details adds only the target of a symlink.
@@ -159,13 +160,13 @@ func (d areaDir) Details(name string, e *tree.Entry) error {
 		return nil
 	}
 	defer d.simplify(e)
-	return d.report(d.dir.Details(name, e))
+	return d.stopOnExportError(d.dir.Details(name, e))
 }
 
 func (d areaDir) Dir(name string) (tree.SourceDir, error) {
 	sub, err := d.dir.Dir(name)
 	if err != nil {
-		return nil, d.report(err)
+		return nil, d.stopOnExportError(err)
 	}
 	return areaDir{d.area, sub}, nil
 }
@@ -180,7 +181,7 @@ func (d areaDir) File(name string) (tree.SourceFile, error) {
 
 	file, err := d.dir.File(name)
 	if err != nil {
-		return nil, d.report(err)
+		return nil, d.stopOnExportError(err)
 	}
 	return areaFile{d.area, file}, nil
 }
@@ -211,10 +212,10 @@ func (f areaFile) Details(*tree.Entry) error { return nil }
 
 func (f areaFile) Read(p []byte) (int, error) {
 	n, err := f.file.Read(p)
-	return n, f.report(err)
+	return n, f.stopOnExportError(err)
 }
 
 func (f areaFile) Stat(e *tree.Entry) error {
 	defer f.simplify(e)
-	return f.report(f.file.Stat(e))
+	return f.stopOnExportError(f.file.Stat(e))
 }

@@ -94,7 +94,7 @@ const anyState State = ""
 
 // locked runs work while no other call uses StateDir, and gives its error a code.
 func (b *Backup) locked(ctx context.Context, work func() error) (err error) {
-	defer func() { err = coded(ctx, err) }()
+	defer func() { err = withCode(ctx, err) }()
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -159,9 +159,9 @@ func (c *call) save() error {
 	return nil
 }
 
-// begin erases the files of this device key, and starts a state that is [Off] and has only key. The caller saves the
-// state.
-func (c *call) begin(key seal.Key) error {
+// resetState erases the files of this device key, and starts a state that is [Off] and has only key. The caller saves
+// the state.
+func (c *call) resetState(key seal.Key) error {
 	if err := c.erase(); err != nil {
 		return err
 	}
@@ -180,8 +180,8 @@ func (b *Backup) erase() error {
 	return os.RemoveAll(b.dir)
 }
 
-// eraseCopies removes the states of other device keys. The system may have copied them from another phone.
-func (b *Backup) eraseCopies() error {
+// eraseOtherStates removes the states of other device keys. The system may have copied them from another phone.
+func (b *Backup) eraseOtherStates() error {
 	entries, err := os.ReadDir(b.config.StateDir)
 	if err != nil {
 		return err
@@ -214,12 +214,12 @@ func (c *call) openRepo() (err error) {
 	return err
 }
 
-// look returns the profile of the newest repository in the drive. It is not verified. The error is
+// newestProfile returns the profile of the newest repository in the drive. It is not verified. The error is
 // [keyring.ErrNotSetUp] if the drive has no repository.
-func (c *call) look(ctx context.Context) (keyring.Profile, error) {
+func (c *call) newestProfile(ctx context.Context) (keyring.Profile, error) {
 	public, err := keyring.Look(ctx, c.backend)
 
-	// Look takes a profile that it cannot read for a lost one.
+	// Look reports no error for a profile that it cannot read. But a failed request ends ctx; see [Backup.do].
 	if ctx.Err() != nil {
 		return keyring.Profile{}, ctx.Err()
 	}

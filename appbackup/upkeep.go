@@ -56,7 +56,7 @@ func (c *call) maintain(ctx context.Context) error {
 		c.repo.Accept()
 	}
 
-	if err := c.clean(ctx); err != nil {
+	if err := c.forgetAndPrune(ctx); err != nil {
 		return err
 	}
 
@@ -102,9 +102,9 @@ func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, 
 	return second.Chunks > 0, lacking
 }
 
-// clean forgets the backups that no rule keeps, and the expired backups of earlier phones. It then prunes, which frees
-// the space of backups that were forgotten some days ago.
-func (c *call) clean(ctx context.Context) error {
+// forgetAndPrune forgets the backups that no rule keeps, and the expired backups of earlier phones. It then prunes,
+// which frees the space of backups that were forgotten some days ago.
+func (c *call) forgetAndPrune(ctx context.Context) error {
 	// A pin keeps the last backup before many files were deleted.
 	pins := c.lossCache().Pins(c.repo.History(), source, time.Now())
 	rules := snapshot.ForgetOptions{Keep: keep, Host: string(c.Claim), Source: source, Pins: pins}
