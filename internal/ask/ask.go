@@ -129,7 +129,7 @@ func Ask(ctx context.Context, f Face, q Question) (Answer, error) {
 	p := positionOf(ctx)
 	p.arriveAt(q.Title)
 	s := Screen{Question: q}
-	s.Steps, s.Step = p.named()
+	s.Steps, s.Step = p.namedSteps()
 	for {
 		// A check may have called Settle.
 		s.Back = p.mayGoBack()

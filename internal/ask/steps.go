@@ -14,13 +14,13 @@ type Step struct {
 
 // position is the state of [Steps].
 type position struct {
-	outer    *position // the steps around these steps, or nil
-	names    []string
-	step     int
-	first    string // the title of the first question in the running step
-	answered bool   // the running step has received an answer
-	asked    []int  // the earlier steps that have received an answer
-	settled  bool
+	outer         *position // the steps around these steps, or nil
+	names         []string
+	step          int
+	firstTitle    string // the title of the first question in the running step
+	answered      bool   // the running step has received an answer
+	answeredSteps []int  // the earlier steps that have received an answer
+	settled       bool
 }
 
 type positionKey struct{}
@@ -38,11 +38,11 @@ func (p *position) mayGoBack() bool {
 	if p == nil || p.settled {
 		return false
 	}
-	return p.answered || len(p.asked) > 0 || p.outer.mayGoBack()
+	return p.answered || len(p.answeredSteps) > 0 || p.outer.mayGoBack()
 }
 
-// named returns the names of the innermost steps that have names, and the index of the running step.
-func (p *position) named() (names []string, step int) {
+// namedSteps returns the names of the innermost steps that have names, and the index of the running step.
+func (p *position) namedSteps() (names []string, step int) {
 	for ; p != nil; p = p.outer {
 		if slices.ContainsFunc(p.names, func(name string) bool { return name != "" }) {
 			return p.names, p.step
@@ -55,10 +55,10 @@ func (p *position) named() (names []string, step int) {
 // Back would show the same screen.
 func (p *position) arriveAt(title string) {
 	for ; p != nil; p = p.outer {
-		if p.first == "" {
-			p.first = title
+		if p.firstTitle == "" {
+			p.firstTitle = title
 		}
-		if p.first == title {
+		if p.firstTitle == title {
 			p.answered = false
 		}
 	}
@@ -79,34 +79,34 @@ func Steps(ctx context.Context, steps ...Step) error {
 	ctx = context.WithValue(ctx, positionKey{}, p)
 
 	for p.step < len(steps) {
-		p.first = ""
+		p.firstTitle = ""
 		p.answered = false
 		err := steps[p.step].Run(ctx)
 		back := errors.Is(err, ErrBack) && !p.settled
 		switch {
 		case back && p.answered:
 			// The same step begins again.
-		case back && len(p.asked) > 0:
-			last := len(p.asked) - 1
-			p.step = p.asked[last]
-			p.asked = p.asked[:last]
+		case back && len(p.answeredSteps) > 0:
+			last := len(p.answeredSteps) - 1
+			p.step = p.answeredSteps[last]
+			p.answeredSteps = p.answeredSteps[:last]
 
 		// These steps have no earlier question, so the outer steps go back.
 		case back:
 			return err
 		case err != nil:
-			outer.answered = outer.answered || p.answered || len(p.asked) > 0
+			outer.answered = outer.answered || p.answered || len(p.answeredSteps) > 0
 			return err
 		default:
 			if p.answered {
-				p.asked = append(p.asked, p.step)
+				p.answeredSteps = append(p.answeredSteps, p.step)
 			}
 			p.step++
 		}
 	}
 
 	// An answer in these steps is also an answer in the outer step that runs them.
-	outer.answered = outer.answered || len(p.asked) > 0
+	outer.answered = outer.answered || len(p.answeredSteps) > 0
 	return nil
 }
 

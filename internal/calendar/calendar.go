@@ -55,7 +55,7 @@ func parse(text string) (e Entry, err error) {
 
 	for part := range strings.SplitSeq(fields[0], ",") {
 		from, to, span := strings.Cut(part, "..")
-		first, last := day(from), day(to)
+		first, last := parseWeekday(from), parseWeekday(to)
 		if !span {
 			last = first
 		}
@@ -74,8 +74,8 @@ func parse(text string) (e Entry, err error) {
 	return e, nil
 }
 
-// day returns the number of a weekday, or -1. Its name may be short or whole.
-func day(name string) int {
+// parseWeekday returns the number of a weekday, or -1. Its name may be short or whole.
+func parseWeekday(name string) int {
 	name = strings.ToLower(name)
 	for i, short := range days {
 		if name == short || name == strings.ToLower(time.Weekday(i).String()) {
@@ -104,7 +104,7 @@ func (s Schedule) Next(t time.Time) (next time.Time) {
 
 // Day returns the date of t in its time zone, as midnight in UTC. All such days have 24 hours, so they can be added
 // and compared.
-func Day(t time.Time) time.Time { return wall(t).Truncate(24 * time.Hour) }
+func Day(t time.Time) time.Time { return wallClock(t).Truncate(24 * time.Hour) }
 
 // At returns the moment when the clocks in zone show clock on a [Day]. A clock of 24 hours means the next midnight. If
 // the clocks show this time twice, At returns the first moment. If they skip it, At returns a moment after the gap:
@@ -112,23 +112,23 @@ func Day(t time.Time) time.Time { return wall(t).Truncate(24 * time.Hour) }
 func At(day time.Time, clock time.Duration, zone *time.Location) time.Time {
 	want := day.Add(clock)
 
-	// by converts want with the offset from UTC that the zone has at a time near it.
-	by := func(near time.Duration) time.Time {
+	// withOffsetAt converts want with the offset from UTC that the zone has at a time near it.
+	withOffsetAt := func(near time.Duration) time.Time {
 		_, offset := want.Add(near).In(zone).Zone()
 		return want.Add(-time.Duration(offset) * time.Second).In(zone)
 	}
 
 	// The offset may change on this day. Prefer the offset from before the change, unless only the later offset gives
 	// the wanted time.
-	before, after := by(-24*time.Hour), by(24*time.Hour)
-	if !wall(before).Equal(want) && wall(after).Equal(want) {
+	before, after := withOffsetAt(-24*time.Hour), withOffsetAt(24*time.Hour)
+	if !wallClock(before).Equal(want) && wallClock(after).Equal(want) {
 		return after
 	}
 	return before
 }
 
-// wall returns the time in UTC at which clocks show the same as they show at t in its zone.
-func wall(t time.Time) time.Time {
+// wallClock returns the time in UTC at which clocks show the same as they show at t in its zone.
+func wallClock(t time.Time) time.Time {
 	_, offset := t.Zone()
 	return t.UTC().Add(time.Duration(offset) * time.Second)
 }

@@ -30,20 +30,20 @@ var bucketPattern = regexp.MustCompile(`^(\*|[a-z0-9][a-z0-9.-]*[a-z0-9*])$`)
 // domainPattern matches a host name. Its last label begins with a letter, so it is no IP address.
 var domainPattern = regexp.MustCompile(`^(?i)([a-z0-9_-]+\.)*[a-z][a-z0-9_-]*$`)
 
-func (d *document) required(field, v string) {
+func (d *document) checkPresent(field, v string) {
 	if v == "" {
 		d.fail(field, "missing")
 	}
 }
 
-func (d *document) oneOf(field, v string, allowed ...string) {
+func (d *document) checkOneOf(field, v string, allowed ...string) {
 	if !slices.Contains(allowed, v) {
 		d.fail(field, "%q is not one of %s", v, strings.Join(allowed, ", "))
 	}
 }
 
-// unique checks that a name has the right form and is not used twice.
-func (d *document) unique(field, name string, form form, seen map[string]bool) {
+// checkUniqueName checks that a name has the right form and is not used twice.
+func (d *document) checkUniqueName(field, name string, form form, seen map[string]bool) {
 	length := utf8.RuneCountInString(name)
 	switch {
 	case name == "":
@@ -56,8 +56,8 @@ func (d *document) unique(field, name string, form form, seen map[string]bool) {
 	seen[name] = true
 }
 
-// address checks HOST:PORT. It accepts "".
-func (d *document) address(field, v string) {
+// checkAddress checks HOST:PORT. It accepts "".
+func (d *document) checkAddress(field, v string) {
 	if v == "" {
 		return
 	}

@@ -95,7 +95,7 @@ var header = regexp.MustCompile(`(?m)^[ \t]*\[`)
 // LoadNotify reads only [notify] and host from a settings file. It skips tables with a mistake, and returns no error:
 // if the service does not start because of a mistake in the file, people must be told nevertheless.
 func LoadNotify(file string) *User {
-	var told struct {
+	var partial struct {
 		Host   string `toml:"host"`
 		Notify Notify `toml:"notify"`
 	}
@@ -106,12 +106,12 @@ func LoadNotify(file string) *User {
 	// Decode each table separately, so that a mistake spoils only its own table. The last table ends with the text.
 	begin := 0
 	for _, next := range append(header.FindAllStringIndex(d.text, -1), []int{len(d.text)}) {
-		_ = toml.Unmarshal([]byte(d.text[begin:next[0]]), &told)
+		_ = toml.Unmarshal([]byte(d.text[begin:next[0]]), &partial)
 		begin = next[0]
 	}
 
 	// Ignore mistakes here. Sending the message will report them.
-	u := &User{Host: told.Host, Notify: told.Notify}
+	u := &User{Host: partial.Host, Notify: partial.Notify}
 	u.complete(d)
 	return u
 }
@@ -135,15 +135,15 @@ func (d *document) decode() (*User, error) {
 	if _, unknown := errors.AsType[*toml.StrictMissingError](err); unknown {
 		what = "unknown key"
 	} else if _, kind, ok := strings.Cut(what, " of type "); ok {
-		what = "this must be " + wanted(kind, key)
+		what = "this must be " + describeType(kind, key)
 	}
 
 	line, column := first.Position()
 	return nil, &Error{File: d.file, Line: line, Column: column, Field: key, Err: errors.New(what)}
 }
 
-// wanted says how to write a value of a Go type in TOML.
-func wanted(kind, key string) string {
+// describeType says how to write a value of a Go type in TOML.
+func describeType(kind, key string) string {
 	kind = strings.TrimPrefix(kind, "*")
 	switch {
 	case kind == "bool":

@@ -43,7 +43,7 @@ func (f *Folder) OnDisk() bool { return len(f.Command) == 0 && f.Bucket == "" }
 // if the home folder moves.
 func FolderName(path string) string {
 	home, err := os.UserHomeDir()
-	if err != nil || home == "/" || foreign(path) {
+	if err != nil || home == "/" || isOtherSystemPath(path) {
 		return path
 	}
 	if rel, err := filepath.Rel(home, path); err == nil && filepath.IsLocal(rel) {
@@ -66,8 +66,8 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 		}
 	}
 
-	d.required(at+"path", f.Path)
-	d.path(at+"path", &f.Path)
+	d.checkPresent(at+"path", f.Path)
+	d.expandPath(at+"path", &f.Path)
 	f.Name = FolderName(f.Path)
 	if names[f.Name] {
 		d.fail(at+"path", "%s appears twice", f.Name)
@@ -84,7 +84,7 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 	}
 
 	f.completeTimes(d, at, schedule)
-	d.path(at+"ping_file", &f.PingFile)
+	d.expandPath(at+"ping_file", &f.PingFile)
 }
 
 // completeTimes sets and checks when the folder is backed up. schedule is the default for all folders.

@@ -66,7 +66,7 @@ func SessionBus() string {
 func (n *Notify) complete(d *document) {
 	n.After = cmp.Or(n.After, Duration(10*time.Minute))
 	n.Remind = cmp.Or(n.Remind, Interval(3*day))
-	d.path("notify.webhook.url_file", &n.Webhook.URLFile)
+	d.expandPath("notify.webhook.url_file", &n.Webhook.URLFile)
 
 	m := &n.Mail
 	if m.Server == "" {
@@ -77,10 +77,10 @@ func (n *Notify) complete(d *document) {
 	}
 
 	m.TLS = cmp.Or(m.TLS, "starttls")
-	d.address("notify.mail.server", m.Server)
-	d.oneOf("notify.mail.tls", m.TLS, "starttls", "tls")
-	d.path("notify.mail.ca_file", &m.CAFile)
-	d.path("notify.mail.password_file", &m.PasswordFile)
+	d.checkAddress("notify.mail.server", m.Server)
+	d.checkOneOf("notify.mail.tls", m.TLS, "starttls", "tls")
+	d.expandPath("notify.mail.ca_file", &m.CAFile)
+	d.expandPath("notify.mail.password_file", &m.PasswordFile)
 	if (m.User == "") != (m.PasswordFile == "") {
 		d.fail("notify.mail.user", "user and password_file belong together")
 	}

@@ -10,8 +10,8 @@ import (
 	"coffer/internal/secret"
 )
 
-// path expands the path in *p, unless it is "".
-func (d *document) path(field string, p *string) {
+// expandPath expands the path in *p, unless it is "".
+func (d *document) expandPath(field string, p *string) {
 	if *p == "" {
 		return
 	}
@@ -33,7 +33,7 @@ func Expand(dir, path string) (string, error) {
 	if strings.IndexByte(path, 0) >= 0 {
 		return "", fmt.Errorf("the path contains a zero byte")
 	}
-	if foreign(path) {
+	if isOtherSystemPath(path) {
 		return strings.ReplaceAll(path, `\`, "/"), nil
 	}
 

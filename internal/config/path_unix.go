@@ -7,13 +7,13 @@ import (
 	"path/filepath"
 )
 
-func configDir() string    { return home("XDG_CONFIG_HOME", ".config") }
-func userStateDir() string { return home("XDG_STATE_HOME", ".local/state") }
-func userCacheDir() string { return home("XDG_CACHE_HOME", ".cache") }
+func configDir() string    { return xdgDir("XDG_CONFIG_HOME", ".config") }
+func userStateDir() string { return xdgDir("XDG_STATE_HOME", ".local/state") }
+func userCacheDir() string { return xdgDir("XDG_CACHE_HOME", ".cache") }
 
-// home returns the folder "coffer" in the directory that an XDG variable names. If the variable is not set, it returns
-// ~/REST/coffer.
-func home(variable, rest string) string {
+// xdgDir returns the folder "coffer" in the directory that an XDG variable names. If the variable is not set, it
+// returns ~/REST/coffer.
+func xdgDir(variable, rest string) string {
 	if dir := os.Getenv(variable); filepath.IsAbs(dir) {
 		return filepath.Join(dir, "coffer")
 	}
@@ -25,8 +25,8 @@ func home(variable, rest string) string {
 	return filepath.Join(dir, rest, "coffer")
 }
 
-// foreign reports whether path is an absolute path of Windows, such as C:\Users.
-func foreign(path string) bool {
+// isOtherSystemPath reports whether path is an absolute path of Windows, such as C:\Users.
+func isOtherSystemPath(path string) bool {
 	if len(path) < len(`C:\`) {
 		return false
 	}

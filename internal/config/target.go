@@ -146,7 +146,7 @@ type Limit struct {
 // complete checks a target, expands its paths, and reports mistakes to d. In errors, the name of each field begins with
 // at, such as "target[1].". The set names collects all targets, to find a repeated name.
 func (t *Target) complete(d *document, at string, names map[string]bool) {
-	d.unique(at+"name", t.Name, nameForm, names)
+	d.checkUniqueName(at+"name", t.Name, nameForm, names)
 
 	kind := KindFolder
 	switch {
@@ -159,7 +159,7 @@ func (t *Target) complete(d *document, at string, names map[string]bool) {
 		}
 		kind = location.Kind
 	case t.Disk == "":
-		d.path(at+"path", &t.Path)
+		d.expandPath(at+"path", &t.Path)
 	case !filepath.IsLocal(t.Path):
 		d.fail(at+"path", "%q must be relative to the top of the disk", t.Path)
 	}
@@ -174,15 +174,15 @@ func (t *Target) complete(d *document, at string, names map[string]bool) {
 		d.fail(at+"access_key_file", "access_key_file and secret_key_file belong together")
 	}
 
-	d.path(at+"access_key_file", &t.AccessKeyFile)
-	d.path(at+"secret_key_file", &t.SecretKeyFile)
-	d.path(at+"ca_file", &t.CAFile)
+	d.expandPath(at+"access_key_file", &t.AccessKeyFile)
+	d.expandPath(at+"secret_key_file", &t.SecretKeyFile)
+	d.expandPath(at+"ca_file", &t.CAFile)
 	t.Lock.complete(d, at+"lock.")
 }
 
 func (l *Lock) complete(d *document, at string) {
 	if l.Mode != "" {
-		d.oneOf(at+"mode", l.Mode, "governance", "compliance")
+		d.checkOneOf(at+"mode", l.Mode, "governance", "compliance")
 	}
 	if (l.Mode == "") != (l.Days == 0) || l.Days < 0 || l.Days > 36500 {
 		d.fail(at+"days", "%d days: a lock has a mode and 1 to 36500 days", l.Days)

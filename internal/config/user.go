@@ -156,15 +156,15 @@ func (u *User) complete(d *document) {
 		d.fail("heirs.people", "needs three people, not %d", n)
 	}
 
-	d.address("web.listen", u.Web.Listen)
+	d.checkAddress("web.listen", u.Web.Listen)
 	if at, _ := netip.ParseAddrPort(u.Web.Listen); u.Web.Listen != "" && !at.Addr().IsLoopback() {
 		d.fail("web.listen", "%q is not a loopback address such as 127.0.0.1", u.Web.Listen)
 	}
 
 	u.Log.Level = cmp.Or(u.Log.Level, "info")
-	d.oneOf("log.level", u.Log.Level, "debug", "info", "warn", "error")
+	d.checkOneOf("log.level", u.Log.Level, "debug", "info", "warn", "error")
 
-	d.address("metrics.listen", u.Metrics.Listen)
+	d.checkAddress("metrics.listen", u.Metrics.Listen)
 	if u.Metrics.Listen != "" && !isLoopback(u.Metrics.Listen) {
 		d.fail("metrics.listen", "%q is not a loopback address such as 127.0.0.1", u.Metrics.Listen)
 	}
@@ -178,11 +178,11 @@ func (u *User) completePaths(d *document) {
 	}
 
 	u.StateDir = cmp.Or(u.StateDir, state)
-	d.path("state_dir", &u.StateDir)
+	d.expandPath("state_dir", &u.StateDir)
 	u.CacheDir = cmp.Or(u.CacheDir, cache)
-	d.path("cache_dir", &u.CacheDir)
+	d.expandPath("cache_dir", &u.CacheDir)
 	u.Control = cmp.Or(u.Control, filepath.Join(u.StateDir, "control.sock"))
-	d.path("control", &u.Control)
+	d.expandPath("control", &u.Control)
 }
 
 func (u *User) completeTargets(d *document) {
@@ -240,9 +240,9 @@ func (u *User) completeS3(d document) {
 	if len(s.Keys) > 0 {
 		s.Listen = cmp.Or(s.Listen, DefaultS3Listen)
 	}
-	d.address("s3.listen", s.Listen)
-	d.path("s3.tls_cert", &s.TLSCert)
-	d.path("s3.tls_key", &s.TLSKey)
+	d.checkAddress("s3.listen", s.Listen)
+	d.expandPath("s3.tls_cert", &s.TLSCert)
+	d.expandPath("s3.tls_key", &s.TLSKey)
 	if (s.TLSCert == "") != (s.TLSKey == "") {
 		d.fail("s3.tls_cert", "tls_cert and tls_key belong together")
 	}
@@ -264,10 +264,10 @@ func (u *User) completeS3(d document) {
 
 func (k *S3Key) complete(d *document, at string, seen map[string]bool) {
 	k.Rights = cmp.Or(k.Rights, "write")
-	d.unique(at+"access_key", k.AccessKey, keyForm, seen)
-	d.required(at+"secret_file", k.SecretFile)
-	d.path(at+"secret_file", &k.SecretFile)
-	d.oneOf(at+"rights", k.Rights, "read", "write")
+	d.checkUniqueName(at+"access_key", k.AccessKey, keyForm, seen)
+	d.checkPresent(at+"secret_file", k.SecretFile)
+	d.expandPath(at+"secret_file", &k.SecretFile)
+	d.checkOneOf(at+"rights", k.Rights, "read", "write")
 
 	for _, b := range k.Buckets {
 		tooShort := len(b) < 3 && !strings.HasSuffix(b, "*")

@@ -11,7 +11,7 @@ import (
 func mountOf(path string) (found mount) {
 	table, _ := mounts()
 	for _, m := range table {
-		if len(m.path) >= len(found.path) && below(path, m.path) {
+		if len(m.path) >= len(found.path) && isWithin(path, m.path) {
 			found = m
 		}
 	}
@@ -37,7 +37,7 @@ func Unportable(path string) string {
 func IsFragile(path string) bool {
 	m := mountOf(path)
 	if m.kind == "fuseblk" {
-		return udev(m.number)["ID_FS_TYPE"] == "ntfs"
+		return udevProperties(m.number)["ID_FS_TYPE"] == "ntfs"
 	}
 	return m.kind == "ntfs" || m.kind == "ntfs3"
 }

@@ -74,7 +74,7 @@ func MountsAround(dir string) map[string]string {
 	around := make(map[string]string)
 	table, _ := mounts()
 	for _, m := range table {
-		if below(dir, m.path) || below(m.path, dir) {
+		if isWithin(dir, m.path) || isWithin(m.path, dir) {
 			around[m.path] += m.number + " " + m.root + "\n"
 		}
 	}
@@ -94,15 +94,15 @@ func MissingMount(dir, fstab string) string {
 
 		point := path.Clean(unescape(fields[1]))
 		mounted := slices.ContainsFunc(table, func(m mount) bool { return m.path == point })
-		if point != "/" && below(dir, point) && !mounted {
+		if point != "/" && isWithin(dir, point) && !mounted {
 			return point
 		}
 	}
 	return ""
 }
 
-// below reports whether file is dir, or is in dir.
-func below(file, dir string) bool {
+// isWithin reports whether file is dir, or is in dir.
+func isWithin(file, dir string) bool {
 	return strings.HasPrefix(file+"/", strings.TrimSuffix(dir, "/")+"/")
 }
 

@@ -15,20 +15,24 @@ var ErrLocked = errors.New("another process holds the lock")
 
 // Lock waits for the lock of the file at path, which it creates if necessary. Other processes can still read and write
 // the file.
-func Lock(path string) (unlock func(), err error) { return open(path, true, false) }
+func Lock(path string) (unlock func(), err error) { return open(path, mode{wait: true}) }
 
 // TryLock is like [Lock], but does not wait. If another process has the lock, it returns [ErrLocked].
-func TryLock(path string) (unlock func(), err error) { return open(path, false, false) }
+func TryLock(path string) (unlock func(), err error) { return open(path, mode{wait: false}) }
 
 // Share is like [Lock], but any number of its callers can have the lock together.
-func Share(path string) (unlock func(), err error) { return open(path, true, true) }
+func Share(path string) (unlock func(), err error) { return open(path, mode{wait: true, shared: true}) }
 
-func open(path string, wait, shared bool) (unlock func(), err error) {
+// mode says how a lock is taken.
+type mode struct{ wait, shared bool }
+
+// open opens and locks the file. Closing the file releases the lock.
+func open(path string, m mode) (unlock func(), err error) {
 	f, err := openOrCreate(path)
 	if err != nil {
 		return nil, err
 	}
-	if err := lock(f, wait, shared); err != nil {
+	if err := lock(f, m.wait, m.shared); err != nil {
 		f.Close()
 		return nil, fmt.Errorf("locking %s: %w", path, err)
 	}

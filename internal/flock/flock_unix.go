@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// lock calls flock(2), and repeats the call if a signal interrupts it.
 func lock(f *os.File, wait, shared bool) error {
 	how := unix.LOCK_EX
 	if shared {

@@ -8,10 +8,10 @@ import (
 
 // Folder returns the rules of a folder. lines are the patterns in its settings, which may begin with the absolute path
 // of the folder.
-func Folder(folder string, lines []string) Rules { return New(below(folder, lines)) }
+func Folder(folder string, lines []string) Rules { return New(relativePatterns(folder, lines)) }
 
-// below removes the path of the folder from the patterns that begin with it.
-func below(folder string, lines []string) []string {
+// relativePatterns removes the path of the folder from the patterns that begin with it.
+func relativePatterns(folder string, lines []string) []string {
 	out := slices.Clone(lines)
 	for i, l := range out {
 		body, negated := strings.CutPrefix(l, "!")
@@ -38,20 +38,20 @@ type IneffectivePattern struct {
 func Check(folder string, lines []string) []IneffectivePattern {
 	var found []IneffectivePattern
 	rules := Folder(folder, lines)
-	for i, l := range below(folder, lines) {
+	for i, l := range relativePatterns(folder, lines) {
 		p, ok := parse(l)
 		if !ok {
 			continue
 		}
-		if why, instead := p.useless(folder, l, rules); why != "" {
+		if why, instead := p.whyIneffective(folder, l, rules); why != "" {
 			found = append(found, IneffectivePattern{lines[i], why, instead})
 		}
 	}
 	return found
 }
 
-// useless says why a pattern has no effect, and what to write instead. why is empty if the pattern may have one.
-func (p *pattern) useless(folder, line string, rules Rules) (why, instead string) {
+// whyIneffective says why a pattern has no effect, and what to write instead. why is empty if the pattern may have one.
+func (p *pattern) whyIneffective(folder, line string, rules Rules) (why, instead string) {
 	body := strings.TrimPrefix(line, "!")
 	if rest, ok := strings.CutPrefix(body, "~/"); ok {
 		return `"~" does not stand for the home folder in a pattern`, "/" + rest

@@ -51,7 +51,7 @@ func parse(line string) (p pattern, ok bool) {
 	// A pattern without a slash matches at any depth, as if it began with "**/".
 	anchored := strings.Contains(line, "/")
 	line = strings.TrimLeft(line, "/")
-	p.segments = strings.Split(translate(line), "/")
+	p.segments = strings.Split(translateClasses(line), "/")
 	if !anchored {
 		p.segments = append([]string{"**"}, p.segments...)
 	}
@@ -132,8 +132,8 @@ var (
 	member = regexp.MustCompile(`\\?.-\\?.|\\?.`)
 )
 
-// translate converts the classes in a pattern to the stricter syntax of [path.Match].
-func translate(pattern string) string {
+// translateClasses converts the classes in a pattern to the stricter syntax of [path.Match].
+func translateClasses(pattern string) string {
 	return class.ReplaceAllStringFunc(pattern, func(s string) string {
 		match := class.FindStringSubmatch(s)
 		negation, members := match[1], match[2]

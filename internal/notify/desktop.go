@@ -85,7 +85,7 @@ app.displayNotification(texts[1], {withTitle: "coffer", subtitle: texts[0]})`)
 func callBus(ctx context.Context, title, body string, urgent bool) error {
 	address := config.SessionBus()
 	if address == "" {
-		return &refused{errors.New("no desktop: there is no session bus")}
+		return &permanentError{errors.New("no desktop: there is no session bus")}
 	}
 	conn, err := dbus.Connect(address, dbus.WithContext(ctx))
 	if err != nil {

@@ -14,12 +14,13 @@ import (
 	"coffer/internal/secret"
 )
 
-// sendMail sends a message as one mail to all recipients. If another attempt would not help, the error is a [refused].
+// sendMail sends a message as one mail to all recipients. If another attempt would not help, the error is a
+// [permanentError].
 func sendMail(ctx context.Context, n *config.Notify, m Message) error {
 	c := &n.Mail
 	msg := mail.NewMsg()
 	if err := errors.Join(msg.From(c.From), msg.To(c.To...)); err != nil {
-		return &refused{fmt.Errorf("addressing a mail: %w", err)}
+		return &permanentError{fmt.Errorf("addressing a mail: %w", err)}
 	}
 	msg.Subject(m.subject())
 	msg.SetDate()
@@ -35,7 +36,7 @@ func sendMail(ctx context.Context, n *config.Notify, m Message) error {
 		err = fmt.Errorf("mail by %s: %w", c.Server, err)
 		var sent *mail.SendError
 		if errors.As(err, &sent) && !sent.IsTemp() {
-			return &refused{err}
+			return &permanentError{err}
 		}
 		return err
 	}
@@ -46,11 +47,11 @@ func sendMail(ctx context.Context, n *config.Notify, m Message) error {
 func mailClient(c *config.NotifyMail) (*mail.Client, error) {
 	host, text, err := net.SplitHostPort(c.Server)
 	if err != nil {
-		return nil, &refused{fmt.Errorf("mail server %q: %w", c.Server, err)}
+		return nil, &permanentError{fmt.Errorf("mail server %q: %w", c.Server, err)}
 	}
 	port, err := strconv.Atoi(text)
 	if err != nil {
-		return nil, &refused{fmt.Errorf("mail server %q: %w", c.Server, err)}
+		return nil, &permanentError{fmt.Errorf("mail server %q: %w", c.Server, err)}
 	}
 
 	authorities, err := secret.Authorities(c.CAFile)
@@ -80,7 +81,7 @@ func mailClient(c *config.NotifyMail) (*mail.Client, error) {
 
 	client, err := mail.NewClient(host, options...)
 	if err != nil {
-		return nil, &refused{fmt.Errorf("mail server %s: %w", c.Server, err)}
+		return nil, &permanentError{fmt.Errorf("mail server %s: %w", c.Server, err)}
 	}
 	return client, nil
 }

@@ -208,7 +208,7 @@ func (n *Notifier) Tell(ctx context.Context, u *config.User, notice Notice) {
 			if before != nil {
 				<-before
 			}
-			err := persist(ctx, retries, func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) })
+			err := tryRepeatedly(ctx, retries, func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) })
 			if err != nil && ctx.Err() == nil {
 				n.log.Warn("notification given up", zap.String("channel", ch.name), zap.Error(err))
 			}
@@ -247,21 +247,22 @@ func (n *Notifier) Ping(ctx context.Context, f config.Folder, failed bool) {
 			<-last.done
 		}
 
-		err := persist(life, retries, func(ctx context.Context) error { return post(ctx, f.PingFile, suffix, nil) })
+		ping := func(ctx context.Context) error { return post(ctx, f.PingFile, suffix, nil) }
+		err := tryRepeatedly(life, retries, ping)
 		if err != nil && !errors.Is(life.Err(), context.Canceled) {
 			n.log.Warn("ping given up", zap.String("folder", f.Name), zap.Error(err))
 		}
 	}()
 }
 
-// persist calls try until it succeeds. It gives up when ctx is done, after the last of delays, or after an error of
-// type refused.
-func persist(ctx context.Context, delays []time.Duration, try func(context.Context) error) error {
+// tryRepeatedly calls try until it succeeds. It gives up when ctx is done, after the last of delays, or after an error
+// of type permanentError.
+func tryRepeatedly(ctx context.Context, delays []time.Duration, try func(context.Context) error) error {
 	for ; ; delays = delays[1:] {
 		one, cancel := context.WithTimeout(ctx, timeout)
 		err := try(one)
 		cancel()
-		if err == nil || len(delays) == 0 || errors.As(err, new(*refused)) {
+		if err == nil || len(delays) == 0 || errors.As(err, new(*permanentError)) {
 			return err
 		}
 
@@ -273,8 +274,8 @@ func persist(ctx context.Context, delays []time.Duration, try func(context.Conte
 	}
 }
 
-// refused is an error that another attempt would not solve.
-type refused struct{ error }
+// permanentError is an error that another attempt would not solve.
+type permanentError struct{ error }
 
 // Delivery is the result of a message in one channel.
 type Delivery struct {
@@ -302,7 +303,7 @@ func deliver(ctx context.Context, u *config.User, notice Notice, delays []time.D
 		senders.Go(func() {
 			all[i].Channel = ch.name
 			send := func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) }
-			if err := persist(ctx, delays, send); err != nil {
+			if err := tryRepeatedly(ctx, delays, send); err != nil {
 				all[i].Error = err.Error()
 			}
 		})

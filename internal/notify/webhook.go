@@ -49,7 +49,7 @@ func post(ctx context.Context, file, suffix string, body []byte) error {
 	}
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") {
-		return &refused{fmt.Errorf("%s holds no http:// or https:// address", file)}
+		return &permanentError{fmt.Errorf("%s holds no http:// or https:// address", file)}
 	}
 	if suffix != "" {
 		u = u.JoinPath(suffix)
@@ -57,7 +57,7 @@ func post(ctx context.Context, file, suffix string, body []byte) error {
 
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), bytes.NewReader(body))
 	if err != nil {
-		return &refused{fmt.Errorf("the address in %s is not valid", file)}
+		return &permanentError{fmt.Errorf("the address in %s is not valid", file)}
 	}
 	req.Header = http.Header{"User-Agent": {"coffer"}, "Content-Type": {"application/json"}}
 
@@ -80,5 +80,5 @@ func post(ctx context.Context, file, suffix string, body []byte) error {
 	if temporary {
 		return err
 	}
-	return &refused{err}
+	return &permanentError{err}
 }

@@ -81,9 +81,9 @@ func (r *Repo) Tree(ctx context.Context, id ID) ([]Node, error) {
 func (r *Repo) Size(id ID) (int64, bool) {
 	p, ok := r.blobs[id]
 
-	// Only a compressed blob has its raw length in the index.
-	if p.raw > 0 {
-		return int64(p.raw), ok
+	// Only a compressed blob has its uncompressed length in the index.
+	if p.uncompressed > 0 {
+		return int64(p.uncompressed), ok
 	}
 	return int64(p.length) - overhead, ok
 }
@@ -97,7 +97,7 @@ func (r *Repo) Blob(ctx context.Context, id ID) ([]byte, error) {
 
 	pack := r.packs[p.pack].String()
 	name := "data/" + pack[:2] + "/" + pack
-	sealed, err := r.ahead.read(ctx, r, name, p)
+	sealed, err := r.readAhead.read(ctx, r, name, p)
 	if err != nil {
 		return nil, err
 	}
@@ -115,8 +115,8 @@ func (r *Repo) openBlob(sealed []byte, id ID, p blobLocation) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	if p.raw > 0 {
-		b, err = r.zstd.DecodeAll(b, make([]byte, 0, p.raw))
+	if p.uncompressed > 0 {
+		b, err = r.zstd.DecodeAll(b, make([]byte, 0, p.uncompressed))
 		if err != nil {
 			return nil, err
 		}

@@ -81,13 +81,13 @@ func (f keyFile) acceptable() bool {
 
 // unlock returns the key that the password opens.
 func (r *Repo) unlock(ctx context.Context, password string) (*key, error) {
-	names, err := r.names(ctx, "keys/")
+	names, err := r.listHashNames(ctx, "keys/")
 	if err != nil {
 		return nil, err
 	}
 
 	for _, name := range names {
-		b, err := r.whole(ctx, name)
+		b, err := r.readFile(ctx, name)
 		if err != nil {
 			return nil, err
 		}

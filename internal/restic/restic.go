@@ -73,19 +73,19 @@ const (
 
 // Repo is an open repository. It is safe for concurrent use.
 type Repo struct {
-	files Files
-	key   *key
-	zstd  *zstd.Decoder
-	blobs map[ID]blobLocation
-	packs []ID
-	ahead cache
+	files     Files
+	key       *key
+	zstd      *zstd.Decoder
+	blobs     map[ID]blobLocation
+	packs     []ID
+	readAhead cache
 }
 
 // blobLocation says where a blob is.
 type blobLocation struct {
-	pack                int32 // number in packs
-	offset, length, raw uint32
-	tree                bool
+	pack                         int32 // number in packs
+	offset, length, uncompressed uint32
+	tree                         bool
 }
 
 // Open opens a repository with one of its passwords and reads its index.
@@ -97,7 +97,7 @@ func Open(ctx context.Context, f Files, password string) (*Repo, error) {
 	r := &Repo{files: f, zstd: decoder, blobs: make(map[ID]blobLocation)}
 
 	// This read only tests that there is a repository. checkVersion decrypts the file later.
-	_, err = r.whole(ctx, "config")
+	_, err = r.readFile(ctx, "config")
 	if errors.Is(err, ErrNotExist) {
 		return nil, fmt.Errorf("there is no restic repository: %w", err)
 	}
@@ -122,7 +122,7 @@ func (r *Repo) checkVersion(ctx context.Context) error {
 	var config struct {
 		Version int `json:"version"`
 	}
-	if err := r.document(ctx, "config", false, &config); err != nil {
+	if err := r.readJSON(ctx, "config", fixedName, &config); err != nil {
 		return err
 	}
 	if config.Version != 1 && config.Version != 2 {
@@ -131,8 +131,8 @@ func (r *Repo) checkVersion(ctx context.Context) error {
 	return nil
 }
 
-// whole reads a file.
-func (r *Repo) whole(ctx context.Context, name string) ([]byte, error) {
+// readFile reads a whole file.
+func (r *Repo) readFile(ctx context.Context, name string) ([]byte, error) {
 	return r.read(ctx, name, 0, -1, maxFile)
 }
 
@@ -154,13 +154,19 @@ func (r *Repo) read(ctx context.Context, name string, off, n, most int64) ([]byt
 	return b, nil
 }
 
-// document reads an encrypted JSON file. If named is true, the name must be the hash of the file.
-func (r *Repo) document(ctx context.Context, name string, named bool, v any) error {
-	b, err := r.whole(ctx, name)
+// The values of nameIsHash in [Repo.readJSON].
+const (
+	fixedName = false
+	hashName  = true
+)
+
+// readJSON reads an encrypted JSON file. If nameIsHash is true, the name must be the hash of the file.
+func (r *Repo) readJSON(ctx context.Context, name string, nameIsHash bool, v any) error {
+	b, err := r.readFile(ctx, name)
 	if err != nil {
 		return err
 	}
-	if sum := sha256.Sum256(b); named && hex.EncodeToString(sum[:]) != path.Base(name) {
+	if sum := sha256.Sum256(b); nameIsHash && hex.EncodeToString(sum[:]) != path.Base(name) {
 		return fmt.Errorf("reading %s: its hash does not match: %w", name, ErrCorrupt)
 	}
 	if err := r.decode(b, v); err != nil {
@@ -187,8 +193,8 @@ func (r *Repo) decode(sealed []byte, v any) error {
 	return json.Unmarshal(b, v)
 }
 
-// names lists the files of a folder whose names are hashes.
-func (r *Repo) names(ctx context.Context, folder string) (names []string, err error) {
+// listHashNames lists the files of a folder whose names are hashes.
+func (r *Repo) listHashNames(ctx context.Context, folder string) (names []string, err error) {
 	err = r.files.List(ctx, folder, func(name string) error {
 		if base := path.Base(name); len(base) == 64 && strings.Trim(base, "0123456789abcdef") == "" {
 			names = append(names, name)
@@ -216,7 +222,7 @@ type Snapshot struct {
 
 // Snapshots returns all snapshots, oldest first.
 func (r *Repo) Snapshots(ctx context.Context) ([]*Snapshot, error) {
-	names, err := r.names(ctx, "snapshots/")
+	names, err := r.listHashNames(ctx, "snapshots/")
 	if err != nil {
 		return nil, err
 	}
@@ -230,7 +236,7 @@ func (r *Repo) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 			if err := all[i].ID.UnmarshalText([]byte(path.Base(name))); err != nil {
 				return err
 			}
-			return r.document(gctx, name, true, all[i])
+			return r.readJSON(gctx, name, hashName, all[i])
 		})
 	}
 	if err := g.Wait(); err != nil {
@@ -257,14 +263,14 @@ type indexFile struct {
 
 // readIndex reads all index files, and records the location of each blob in r.blobs.
 func (r *Repo) readIndex(ctx context.Context) error {
-	names, err := r.names(ctx, "index/")
+	names, err := r.listHashNames(ctx, "index/")
 	if err != nil {
 		return err
 	}
 
 	for _, name := range names {
 		var x indexFile
-		if err := r.document(ctx, name, true, &x); err != nil {
+		if err := r.readJSON(ctx, name, hashName, &x); err != nil {
 			return err
 		}
 
@@ -275,11 +281,11 @@ func (r *Repo) readIndex(ctx context.Context) error {
 					return fmt.Errorf("reading %s: blob of %d bytes: %w", name, b.Length, ErrCorrupt)
 				}
 				r.blobs[b.ID] = blobLocation{
-					pack:   int32(len(r.packs) - 1),
-					offset: b.Offset,
-					length: b.Length,
-					raw:    b.Raw,
-					tree:   b.Type == "tree",
+					pack:         int32(len(r.packs) - 1),
+					offset:       b.Offset,
+					length:       b.Length,
+					uncompressed: b.Raw,
+					tree:         b.Type == "tree",
 				}
 			}
 		}

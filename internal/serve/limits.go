@@ -27,8 +27,8 @@ type connKey struct{}
 // another one. It may send a body for any time, if it does not pause for a minute.
 func Trust(r *http.Request) {
 	if c, ok := r.Context().Value(connKey{}).(*conn); ok {
-		c.trust(1)
-		context.AfterFunc(r.Context(), func() { c.trust(-1) })
+		c.addTrusted(1)
+		context.AfterFunc(r.Context(), func() { c.addTrusted(-1) })
 	}
 }
 
@@ -40,9 +40,9 @@ func Conn(r *http.Request) net.Conn {
 	return nil
 }
 
-// limit sets the deadlines for the bodies of requests and responses. The errors of control need no check: a deadline
-// can always be set while the connection is open.
-func limit(h http.Handler) http.Handler {
+// withDeadlines sets the deadlines for the bodies of requests and responses. The errors of control need no check: a
+// deadline can always be set while the connection is open.
+func withDeadlines(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
 		if r.Body != http.NoBody {

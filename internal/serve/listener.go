@@ -95,10 +95,10 @@ func (c *conn) untilClosed(ctx context.Context) context.Context {
 	return ctx
 }
 
-// trust adds n to the trusted requests.
-func (c *conn) trust(n int32) {
+// addTrusted adds n to the trusted requests.
+func (c *conn) addTrusted(n int32) {
 	c.trusted.Add(n)
-	c.update(0)
+	c.updateListener(0)
 }
 
 // Close implements [net.Conn].
@@ -110,18 +110,18 @@ func (c *conn) Close() error {
 // forget frees the place of c, and cancels its requests.
 func (c *conn) forget() {
 	if !c.closed.Swap(true) {
-		c.update(1)
+		c.updateListener(1)
 		c.end()
 	}
 }
 
-// update moves c to the end of the strangers of its address, or removes it there if it is trusted or closed. It
-// subtracts places from the number of open connections: 1 if c was just closed, and otherwise 0.
-func (c *conn) update(places int) {
+// updateListener moves c to the end of the strangers of its address, or removes it there if it is trusted or closed. It
+// subtracts freedPlaces from the number of open connections: 1 if c was just closed, and otherwise 0.
+func (c *conn) updateListener(freedPlaces int) {
 	l := c.listener
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.open -= places
+	l.open -= freedPlaces
 
 	all := slices.DeleteFunc(l.strangers[c.from], func(other *conn) bool { return other == c })
 	if c.trusted.Load() == 0 && !c.closed.Load() {

@@ -33,7 +33,7 @@ type Server struct {
 
 // build returns the http.Server, with all limits that net/http can enforce.
 func (s Server) build() *http.Server {
-	handler := limit(s.Handler)
+	handler := withDeadlines(s.Handler)
 	headerBytes := maxHeaderBytes
 	if s.Small {
 		handler = limitFields(handler)
@@ -42,7 +42,7 @@ func (s Server) build() *http.Server {
 
 	return &http.Server{
 		Handler:           handler,
-		ErrorLog:          log.New(panics{}, "", 0),
+		ErrorLog:          log.New(panicLog{}, "", 0),
 		ReadHeaderTimeout: headerTime,
 		IdleTimeout:       idleTime,
 		MaxHeaderBytes:    headerBytes,
@@ -63,10 +63,10 @@ func (s Server) build() *http.Server {
 	}
 }
 
-// panics is the log of net/http. It drops mistakes of clients, because strangers could fill the disk with them.
-type panics struct{}
+// panicLog is the log of net/http. It drops mistakes of clients, because strangers could fill the disk with them.
+type panicLog struct{}
 
-func (panics) Write(b []byte) (int, error) {
+func (panicLog) Write(b []byte) (int, error) {
 	if bytes.HasPrefix(b, []byte("http: panic")) || bytes.HasPrefix(b, []byte("http2: panic")) {
 		return os.Stderr.Write(b)
 	}
@@ -92,7 +92,7 @@ func (s Server) Run(ctx context.Context, l net.Listener) error {
 	server := s.build()
 	server.BaseContext = func(net.Listener) context.Context { return base }
 	conns := &connections{busy: make(map[net.Conn]time.Time), changed: make(chan struct{}, 1)}
-	server.ConnState = conns.note
+	server.ConnState = conns.recordState
 
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
@@ -126,8 +126,8 @@ type connections struct {
 	changed chan struct{}          // holds one value
 }
 
-// note records the new state of a connection, and wakes [connections.drain].
-func (c *connections) note(conn net.Conn, state http.ConnState) {
+// recordState records the new state of a connection, and wakes [connections.drain].
+func (c *connections) recordState(conn net.Conn, state http.ConnState) {
 	c.mu.Lock()
 	switch state {
 	case http.StateNew:

@@ -70,15 +70,17 @@ func Unmounted(ctx context.Context) ([]disk.Disk, error) {
 		points, _ := fs["MountPoints"].Value().([][]byte)
 
 		// The hints mark internal disks, and disks that a desktop should hide.
-		unsuitable := is(about, "HintIgnore") || is(about, "HintSystem") || is(about, "ReadOnly")
-		uuid := text(about, "IdUUID")
+		hidden := boolProperty(about, "HintIgnore") || boolProperty(about, "HintSystem")
+		unsuitable := hidden || boolProperty(about, "ReadOnly")
+		uuid := stringProperty(about, "IdUUID")
 		if !mountable || len(points) > 0 || unsuitable || uuid == "" {
 			continue
 		}
 
 		size, _ := about["Size"].Value().(uint64)
 		drive, _ := about["Drive"].Value().(dbus.ObjectPath)
-		label := cmp.Or(text(about, "IdLabel"), text(all[drive][udisksName+".Drive"], "Model"), "Disk")
+		model := stringProperty(all[drive][udisksName+".Drive"], "Model")
+		label := cmp.Or(stringProperty(about, "IdLabel"), model, "Disk")
 		found = append(found, disk.Disk{UUID: uuid, Label: label, Free: int64(size), Size: int64(size), External: true})
 	}
 	return found, nil
@@ -86,12 +88,12 @@ func Unmounted(ctx context.Context) ([]disk.Disk, error) {
 
 type properties = map[string]dbus.Variant
 
-func is(p properties, name string) bool {
+func boolProperty(p properties, name string) bool {
 	yes, _ := p[name].Value().(bool)
 	return yes
 }
 
-func text(p properties, name string) string {
+func stringProperty(p properties, name string) string {
 	s, _ := p[name].Value().(string)
 	return s
 }
@@ -147,7 +149,7 @@ func withBlock(ctx context.Context, uuid string, fn func(*client, dbus.ObjectPat
 	}
 	for path, interfaces := range all {
 		about := interfaces[udisksName+".Block"]
-		if id := text(about, "IdUUID"); id != "" && strings.EqualFold(id, uuid) {
+		if id := stringProperty(about, "IdUUID"); id != "" && strings.EqualFold(id, uuid) {
 			return fn(u, path, about)
 		}
 	}
