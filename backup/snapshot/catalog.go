@@ -83,10 +83,14 @@ func (c *Catalog) Remembered(ctx context.Context) []*Snapshot {
 		_, _ = c.loadTombstone(ctx, name)
 	}
 
+	// After a theft, these times decide which snapshots belong to this machine.
+	stored := c.storedTimes()
+
 	var all []*Snapshot
 	for _, name := range c.Store.CachedNames("snapshots") {
 		s, err := c.snapshot(ctx, name)
 		if err == nil && !c.Store.Removed(name) {
+			s.setStored(stored[name])
 			all = append(all, s)
 		}
 	}
