@@ -3,8 +3,11 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -70,7 +73,8 @@ type fileSet map[string]string
 // edition is a state that the user has given to a file on purpose. An accident makes no edition.
 type edition struct {
 	sequence int
-	data     string // "": the user has deleted the file
+	data     string    // "": the user has deleted the file
+	at       time.Time // by the clock of her machine
 }
 
 func (e edition) String() string { return fmt.Sprintf("%d:%.20q", e.sequence, e.data) }
@@ -124,7 +128,7 @@ func (files fileSet) own(folder string) fileSet {
 // intend records that the user wants a file to have this content.
 func (w *world) intend(path, data string) {
 	w.sequence++
-	w.editions[path] = append(w.editions[path], edition{sequence: w.sequence, data: data})
+	w.editions[path] = append(w.editions[path], edition{sequence: w.sequence, data: data, at: time.Now()})
 	w.observed = false
 }
 
@@ -216,11 +220,25 @@ func (w *world) adopt() (complete bool) {
 		// She had the newest version, and has then asked for an older backup. coffer has told her where the version is.
 		aside, wasReplaced := w.replaced[filepath.Join(w.pc.home, path)]
 		choseOlder := wasReplaced && w.satisfies(path, aside, promised[path])
-		if (isBack || choseOlder) && w.mounted(path) {
+		if (isBack || choseOlder || w.looksNewer(path, promised[path])) && w.mounted(path) {
 			w.intend(path, files[path])
 		}
 	}
 	return complete
+}
+
+// looksNewer reports whether a new machine has a file with a later time than one of its editions, because the clock was
+// set back. coffer then does not miss this edition. RESTORE.md names this limit.
+func (w *world) looksNewer(path string, sequence int) bool {
+	info, err := os.Stat(filepath.Join(w.pc.home, path))
+	if !w.clockBack || !w.partlyRecovered || errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	w.must(err)
+
+	return slices.ContainsFunc(w.editions[path], func(e edition) bool {
+		return e.sequence == sequence && info.ModTime().After(e.at)
+	})
 }
 
 // giveUp records that the user accepts her files as they are.
