@@ -4,6 +4,7 @@ package appbackup
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -186,8 +187,11 @@ func TestPowerCutDuringRestore(t *testing.T) {
 	p.restart()
 
 	// The restore reads ahead, so either the drive or the disk fails first.
-	if err := p.Restore(t.Context(), RestoreOptions{}); err == nil {
-		t.Fatal("the restore succeeds in spite of the power cut")
+	err := p.Restore(t.Context(), RestoreOptions{})
+	if errors.Is(err, ErrFailed) {
+		wantCode(t, err, ErrFailed, unix.EIO.Error())
+	} else {
+		wantCode(t, err, ErrDenied)
 	}
 
 	testuser.Shell(t, dir, "umount disk; mount -o loop image disk")
