@@ -149,6 +149,26 @@ func TestUndoAttributes(t *testing.T) {
 	sameState(t, f.dir, before)
 }
 
+// Undo reports a temporary file that it cannot remove, also if it then resets the attributes of the folder.
+func TestUndoReportsTemporaryFile(t *testing.T) {
+	f := newFixture(t)
+	dir := filepath.Join(f.dir, "dir")
+	f.write(map[string]string{"dir/file": "saved"})
+	f.backup()
+	must(t, os.Chmod(dir, 0o711))
+	before := state(t, f.dir)
+	f.restore()
+
+	// Not even root can remove a folder that is not empty.
+	obstacle := filepath.Join("dir", tempName("file"), "obstacle")
+	f.write(map[string]string{obstacle: "x"})
+	f.undo(1)
+
+	must(t, os.Remove(filepath.Join(f.dir, obstacle)))
+	f.undo(0)
+	sameState(t, f.dir, before)
+}
+
 // edits changes a backed up folder in every way that a restore can reverse.
 func (f *fixture) edits() {
 	for _, name := range []string{"lost", "deep/lost", "was a file", "was a folder", "link", "other name"} {
