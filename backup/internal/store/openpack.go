@@ -30,8 +30,12 @@ type openPack struct {
 
 // newPack begins a pack in a buffer, which may have contained another pack.
 func (s *Store) newPack(out *bytes.Buffer) *openPack {
+	// Unlike Grow, make does not write to new memory. So a small backup pays only for the pages that it fills.
+	size := sealRoom + pack.Padded(s.format.PackSize+1<<10)
+	if out.Cap() < size {
+		*out = *bytes.NewBuffer(make([]byte, 0, size))
+	}
 	out.Reset()
-	out.Grow(sealRoom + pack.Padded(s.format.PackSize+1<<10))
 
 	// Skip sealRoom bytes. Their content does not matter.
 	out.Write(out.AvailableBuffer()[:sealRoom])
