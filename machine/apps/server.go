@@ -140,10 +140,9 @@ func Find(ctx context.Context, want func(dir string) bool) (all []Server) {
 		return all
 	})
 
-	names, _ := filepath.Glob("/proc/[0-9]*/comm")
-	for _, file := range names {
-		name, _ := os.ReadFile(file)
-		process := filepath.Dir(file)
+	processes, _ := filepath.Glob("/proc/[0-9]*")
+	for _, process := range processes {
+		name, _ := os.ReadFile(process + "/comm")
 		if !slices.Contains([]string{"postgres\n", "postmaster\n", "mariadbd\n", "mysqld\n"}, string(name)) {
 			continue
 		}

@@ -243,9 +243,9 @@ func watchProcesses(t *testing.T) (stop func() string) {
 	var done sync.WaitGroup
 	done.Go(func() {
 		for ctx.Err() == nil {
-			lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
-			for _, line := range lines {
-				if text, err := os.ReadFile(line); err == nil && len(text) > 0 {
+			processes, _ := filepath.Glob("/proc/[0-9]*")
+			for _, process := range processes {
+				if text, err := os.ReadFile(process + "/cmdline"); err == nil && len(text) > 0 {
 					seen[strings.ReplaceAll(string(text), "\x00", " ")] = true
 				}
 			}
