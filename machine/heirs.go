@@ -144,12 +144,12 @@ type askedHeirs struct {
 	Asked  [keyring.Heirs]time.Time `json:"asked"`
 }
 
-// HeirsAsked returns when each person last read number 1 of the current sheet to the owner; zero if never.
-func (m *Machine) HeirsAsked() (never [keyring.Heirs]time.Time) {
+// HeirsAsked returns when each person last confirmed having the current sheet. A zero time means never.
+func (m *Machine) HeirsAsked() [keyring.Heirs]time.Time {
 	var a askedHeirs
 	raw, _ := os.ReadFile(filepath.Join(m.Settings.StateDir, askedFile))
 	if json.Unmarshal(raw, &a) != nil || a.Sheets != Sheets(m.Ring.Profile()) {
-		return never
+		return [keyring.Heirs]time.Time{}
 	}
 	return a.Asked
 }

@@ -172,6 +172,7 @@ func findTarget(ctx context.Context, b upstream.Backend, keys []seal.Key) (seal.
 	id, _, err := keyring.Open(ctx, b, keys...)
 	switch {
 	case errors.Is(err, keyring.ErrNotSetUp):
+		// There is no repository yet, but coffer.json may already have an id.
 		return keyring.LoadTarget(ctx, b)
 	case errors.Is(err, seal.ErrKey):
 		return id, ErrOthersBackups

@@ -75,8 +75,10 @@ type Log struct {
 	cancel context.CancelCauseFunc
 }
 
-// memberID returns raft's name for the member with this key.
-func memberID(key [32]byte) raft.ServerID { return raft.ServerID(hex.EncodeToString(key[:])) }
+// memberID returns raft's name for the member whose TLS key has this SHA-256 hash.
+func memberID(fingerprint [32]byte) raft.ServerID {
+	return raft.ServerID(hex.EncodeToString(fingerprint[:]))
+}
 
 // Start opens or creates the log, and takes part in the group. Give it the requests of other members with
 // [Log.ServeHTTP].
