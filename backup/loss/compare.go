@@ -177,7 +177,7 @@ func (c *comparison) hides(at comparedDir, old, fresh *tree.Entry, olds, news []
 // entries compares two states of a directory. If hides is true, the names that only olds has are absent.
 func (c *comparison) entries(ctx context.Context, at comparedDir, olds, news []tree.Entry, hides bool) error {
 	for before, now := range tree.Pairs(olds, news) {
-		if before != nil && isLog(before.Name, olds) {
+		if before != nil && isLog(before, olds) {
 			continue
 		}
 
@@ -232,22 +232,32 @@ func (c *comparison) isWorkingTree(dir string, entries []tree.Entry) bool {
 	whole := path.Join(c.fresh.Path, dir)
 	parent := path.Base(path.Dir(whole))
 	isHome := parent == "home" || parent == "Users" || whole == "/root"
-	return dir != "/" && !isHome && contains(entries, gitDir)
+	return dir != "/" && !isHome && findEntry(entries, gitDir) != nil
 }
 
 const gitDir = ".git"
 
-// isLog reports whether name is the log of an SQLite database among entries. A log comes and goes with its database,
+// isLog reports whether e is the log of an SQLite database among entries. A log comes and goes with its database,
 // and would damage another version of it.
-func isLog(name string, entries []tree.Entry) bool {
-	database, ok := osfs.DatabaseOf(name)
-	return ok && contains(entries, database)
+func isLog(e *tree.Entry, entries []tree.Entry) bool {
+	name, hasLogName := osfs.DatabaseOf(e.Name)
+	if !hasLogName || e.Type != tree.File {
+		return false
+	}
+
+	// Each page size of SQLite is a multiple of 512 bytes.
+	database := findEntry(entries, name)
+	return database != nil && database.Type == tree.File && database.Size%512 == 0
 }
 
-func contains(entries []tree.Entry, name string) bool {
+// findEntry returns the entry with a name, or nil. entries are sorted by name.
+func findEntry(entries []tree.Entry, name string) *tree.Entry {
 	byName := func(e tree.Entry, name string) int { return strings.Compare(e.Name, name) }
-	_, found := slices.BinarySearchFunc(entries, name, byName)
-	return found
+	i, found := slices.BinarySearchFunc(entries, name, byName)
+	if !found {
+		return nil
+	}
+	return &entries[i]
 }
 
 // entry compares the two entries of a name in a directory. One of them may be nil. It records fresh in c.arrivals if it

@@ -486,7 +486,7 @@ func TestFindBringsWholeProject(t *testing.T) {
 	m.write("files/src/app/LICENSE", "free")
 	m.write("files/LICENSE", "free")
 	m.write("files/src/app/db-wal", "a log comes with its database")
-	m.create("files/src/app/db")
+	m.write("files/src/app/db", strings.Repeat("page", 128))
 	m.create("files/.cache/junk")
 	m.backUp()
 
@@ -759,4 +759,18 @@ func TestRevertedFileIsBack(t *testing.T) {
 	each(album, 0, 1, m.backdate)
 	each(album, 1, 60, m.create)
 	m.hasLoss(m.backUp(), 0)
+}
+
+func TestLossWithNamesOfLogs(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	each("files/travel-journal/%d.txt", 0, 20, m.create)
+	m.create("files/travel/ticket")
+	m.write("files/work", "no database")
+	m.create("files/work-journal")
+	m.backUp()
+
+	m.remove("files/travel-journal")
+	m.remove("files/work-journal")
+	m.hasLoss(m.backUp(), 21)
 }
