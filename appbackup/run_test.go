@@ -496,3 +496,11 @@ func TestImportComesLast(t *testing.T) {
 		t.Errorf("restored %q", p.chat)
 	}
 }
+
+func TestFolderIsNeitherDatabaseNorLog(t *testing.T) {
+	p, _ := firstPhone(t, newCloud(), nil)
+	for _, name := range []string{"travel", "travel-journal/monday", "work/plan", "work-journal"} {
+		p.addFile(name, "text")
+	}
+	must(t, p.say("tuesday"))
+}

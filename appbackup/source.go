@@ -192,13 +192,16 @@ func (d areaDir) liveDatabase(name string) (database string, ok bool) {
 		return "", false
 	}
 
-	exists := func(name string) bool { return d.dir.Stat(name, new(tree.Entry)) == nil }
+	isFile := func(name string) bool {
+		var e tree.Entry
+		return d.dir.Stat(name, &e) == nil && e.Type != tree.Dir
+	}
 
 	// The file is either the log of a database, or a database that has a log.
-	if database, isLog := osfs.DatabaseOf(name); isLog && exists(database) {
+	if database, isLog := osfs.DatabaseOf(name); isLog && isFile(database) {
 		return database, true
 	}
-	return name, slices.ContainsFunc(osfs.Logs, func(suffix string) bool { return exists(name + suffix) })
+	return name, slices.ContainsFunc(osfs.Logs, func(suffix string) bool { return isFile(name + suffix) })
 }
 
 // areaFile implements [tree.SourceFile].
