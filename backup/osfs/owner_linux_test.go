@@ -61,3 +61,29 @@ func TestHiddenOwner(t *testing.T) {
 		t.Errorf("after a restore over the file, it belongs to %d:%d and has mode %#o, %v", st.Uid, st.Gid, st.Mode, err)
 	}
 }
+
+// A file in a setgid directory inherits its group. A user who is not root gets her own group back, too.
+func TestOwnGroupReplacesInheritedOne(t *testing.T) {
+	need.Root(t)
+	const user, ownGroup, inherited = 12, 13, 44
+	original := processIDs
+	processIDs = func() (uid, gid uint32) { return user, ownGroup }
+	defer func() { processIDs = original }()
+
+	dir := t.TempDir()
+	if err := os.Chown(dir, user, inherited); err != nil {
+		t.Fatal(err)
+	}
+	d, err := Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+
+	if err := d.Apply("", &tree.Entry{Type: tree.Dir, Mode: 0o750, UID: user, GID: ownGroup}); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := Stat(dir); err != nil || got.GID != ownGroup {
+		t.Errorf("the group is %d, %v", got.GID, err)
+	}
+}

@@ -177,8 +177,10 @@ func (f *File) Apply(e *tree.Entry, isNew bool) error { return apply(f.fd, e, is
 func apply(fd int, e *tree.Entry, isNew bool) error {
 	var errs []error
 	mode := modeOf(e)
-	if err := chown(e, isNew, func(uid, gid int) error { return unix.Fchown(fd, uid, gid) }); err != nil {
-		errs = append(errs, withOwner(err, func(now *unix.Stat_t) error { return unix.Fstat(fd, now) }))
+	setOwner := func(uid, gid int) error { return unix.Fchown(fd, uid, gid) }
+	stat := func(now *unix.Stat_t) error { return unix.Fstat(fd, now) }
+	if err := chown(e, isNew, setOwner, stat); err != nil {
+		errs = append(errs, withOwner(err, stat))
 		mode &^= unix.S_ISUID | unix.S_ISGID
 	}
 
@@ -217,8 +219,8 @@ func applyAt(dirfd int, name string, e *tree.Entry) error {
 	var errs []error
 	mode := modeOf(e)
 	setOwner := func(uid, gid int) error { return unix.Fchownat(dirfd, name, uid, gid, unix.AT_SYMLINK_NOFOLLOW) }
-	if err := chown(e, false, setOwner); err != nil {
-		stat := func(now *unix.Stat_t) error { return unix.Fstatat(dirfd, name, now, unix.AT_SYMLINK_NOFOLLOW) }
+	stat := func(now *unix.Stat_t) error { return unix.Fstatat(dirfd, name, now, unix.AT_SYMLINK_NOFOLLOW) }
+	if err := chown(e, false, setOwner, stat); err != nil {
 		errs = append(errs, withOwner(err, stat))
 		mode &^= unix.S_ISUID | unix.S_ISGID
 	}
@@ -280,11 +282,17 @@ func modeOf(e *tree.Entry) uint32 {
 }
 
 // chown uses call to give a file the owner of e, if necessary.
-func chown(e *tree.Entry, isNew bool, call func(uid, gid int) error) error {
+func chown(e *tree.Entry, isNew bool, call func(uid, gid int) error, stat func(*unix.Stat_t) error) error {
 	// A new file belongs to this process already.
 	uid, gid := processIDs()
 	isSelf := uid == e.UID && gid == e.GID
-	if isSelf && (uid != 0 || isNew) {
+	if isSelf && isNew {
+		return nil
+	}
+
+	// Some file systems that users mount have no chown, so avoid a needless call.
+	var now unix.Stat_t
+	if uid != 0 && stat(&now) == nil && now.Uid == e.UID && now.Gid == e.GID {
 		return nil
 	}
 
