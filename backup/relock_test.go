@@ -81,3 +81,14 @@ func TestRelock(t *testing.T) {
 		t.Errorf("a prune that must fail extends %d locks: %v", len(b.extended), err)
 	}
 }
+
+func TestRelockSkipsDeletedObjects(t *testing.T) {
+	f := newFixture(t)
+	f.write("letter", []byte("dear"))
+	f.backup()
+	b := &lockingBackend{Backend: f.backend, extended: make(map[string]time.Time), err: upstream.ErrNotExist}
+	f.conf.Backend = b
+	if err := f.reopen().Relock(t.Context()); err != nil || len(b.extended) != f.count("") {
+		t.Errorf("%d of %d objects were tried: %v", len(b.extended), f.count(""), err)
+	}
+}

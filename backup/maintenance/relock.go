@@ -3,6 +3,7 @@ package maintenance
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path"
 
@@ -36,6 +37,10 @@ func (m *Maintainer) Relock(ctx context.Context) error {
 		}
 		group.Go(func() error {
 			_, err := locker.Extend(groupCtx, info.Name, info.ModTime)
+			if errors.Is(err, upstream.ErrNotExist) {
+				// Another prune may have deleted the object since it was listed. A check reports it if it is needed.
+				return nil
+			}
 			return err
 		})
 		return groupCtx.Err()
