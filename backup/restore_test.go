@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"coffer/backup/internal/chunk"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/restore"
@@ -243,5 +244,16 @@ func TestPlaceOfNamesake(t *testing.T) {
 	must(t, err)
 	if at := s.TopDir(); at != f.src {
 		t.Errorf("%s was at %s", f.src, at)
+	}
+}
+
+func TestVerifyLargerChunks(t *testing.T) {
+	f := newFixture(t)
+	f.write("file", random(1, 1000))
+	f.backup()
+	f.conf.Format.Chunk = chunk.Params{Min: 64, Normal: 64, Max: 80, Candidate: 1}
+	f.reopen()
+	if _, got := f.restore(func(o *restore.Options) { o.Verify = true }); len(got.Failed) > 0 {
+		t.Error(got.Failed)
 	}
 }

@@ -28,6 +28,10 @@ func (r *restorer) verify(d *outDir, e *tree.Entry) error {
 	}
 
 	for _, s := range spans {
+		// The writer may have cut larger chunks than this machine does.
+		if !s.Hole && s.Len > int64(len(r.buf)) {
+			r.buf = make([]byte, s.Len)
+		}
 		if err := r.verifySpan(f, s); err != nil {
 			return err
 		}
