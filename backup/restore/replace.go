@@ -76,13 +76,12 @@ func (rd *replacedDir) find(r *restorer, d *outDir) (keptDir, error) {
 // make creates the folder Replaced/TIME. If this name is taken, it appends a number.
 func (rd *replacedDir) make(r *restorer) (k keptDir, err error) {
 	r.prepareChange(rd.top)
-	if errors.Is(rd.top.Stat(Replaced, new(tree.Entry)), fs.ErrNotExist) {
-		r.undo.add(rd.top.relPathOf(Replaced), step{Type: tree.Dir})
-	}
-
-	parent, err := ensureDir(rd.top.Dir, Replaced, rd.top.Dir, 0o700)
+	parent, err := rd.openParent(r)
 	if err != nil {
 		return k, err
+	}
+	if was := parent.Allow(); was != 0 {
+		defer func() { err = errors.Join(err, parent.Chmod(was)) }()
 	}
 
 	at := r.started.Format("2006-01-02 15.04")
@@ -105,6 +104,16 @@ func (rd *replacedDir) make(r *restorer) (k keptDir, err error) {
 	}
 	r.log.KeptIn(tree.Join(r.options.To, k.path))
 	return k, nil
+}
+
+// openParent opens the folder Replaced, or creates it. An existing folder keeps its attributes, because it may be the
+// user's own.
+func (rd *replacedDir) openParent(r *restorer) (*osfs.Dir, error) {
+	if !errors.Is(rd.top.Stat(Replaced, new(tree.Entry)), fs.ErrNotExist) {
+		return rd.top.Dir.Dir(Replaced)
+	}
+	r.undo.add(rd.top.relPathOf(Replaced), step{Type: tree.Dir})
+	return ensureDir(rd.top.Dir, Replaced, rd.top.Dir, 0o700)
 }
 
 // ensureDir opens a directory, or creates it. The directory gets the owner of model. It also gets the mode of model,

@@ -104,3 +104,19 @@ func TestNameIsTakenMeanwhile(t *testing.T) {
 	f.undo(0)
 	f.want(mine)
 }
+
+func TestUsersFolderReplacedKeepsItsMode(t *testing.T) {
+	f := newFixture(t)
+	f.write(map[string]string{"letter": "saved"})
+	f.backup()
+	f.write(map[string]string{"letter": "edited", "Replaced/tyres": "in May"})
+	own := filepath.Join(f.dir, Replaced)
+	must(t, os.Chmod(own, 0o775))
+
+	moved := f.restore().Replaced
+	info, err := os.Stat(own)
+	must(t, err)
+	if len(moved) != 1 || info.Mode().Perm() != 0o775 {
+		t.Errorf("after moving %v, the mode is %v", moved, info.Mode())
+	}
+}
