@@ -110,7 +110,12 @@ func MissingFolder(target, path string) string {
 func ShellPath(path string) string {
 	var b strings.Builder
 	for i, r := range path {
-		if strings.ContainsRune(" \t\n\\'\"`$&|;<>()[]{}*?!#", r) || (r == '~' && i > 0) {
+		// A shell drops a newline that follows a backslash.
+		if r == '\n' {
+			b.WriteString(`$'\n'`)
+			continue
+		}
+		if strings.ContainsRune(" \t\\'\"`$&|;<>()[]{}*?!#", r) || (r == '~' && i > 0) {
 			b.WriteByte('\\')
 		}
 		b.WriteRune(r)

@@ -60,3 +60,10 @@ func TestShellWord(t *testing.T) {
 		}
 	}
 }
+
+func TestShellPath(t *testing.T) {
+	const want = `~/a\ b$'\n'c`
+	if got := ShellPath("~/a b\nc"); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

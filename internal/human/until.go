@@ -102,9 +102,9 @@ func parseDay(s string, today time.Time, hasClock bool) (time.Time, error) {
 	case "w":
 		return today.AddDate(0, 0, -7*n), nil
 	case "month":
-		return today.AddDate(0, -n, 0), nil
+		return monthsBefore(today, n), nil
 	case "y":
-		return today.AddDate(-n, 0, 0), nil
+		return monthsBefore(today, 12*n), nil
 	}
 
 	// On a Monday, "monday" means today, and "last monday" means a week ago.
@@ -134,4 +134,13 @@ func parseDay(s string, today time.Time, hasClock bool) (time.Time, error) {
 			return day, nil
 		}
 	}
+}
+
+// monthsBefore returns the same day n months earlier, or the last day of that month if it is too short.
+func monthsBefore(day time.Time, n int) time.Time {
+	earlier := day.AddDate(0, -n, 0)
+	if earlier.Day() != day.Day() {
+		return earlier.AddDate(0, 0, -earlier.Day())
+	}
+	return earlier
 }

@@ -62,3 +62,16 @@ func TestMoments(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestParseUntilInShorterMonth(t *testing.T) {
+	for _, tt := range []struct{ today, typed, want string }{
+		{"2027-03-31", "1 month ago", "2027-02-28"},
+		{"2027-03-31", "2 months ago", "2027-01-31"},
+		{"2028-02-29", "last year", "2027-02-28"},
+	} {
+		now, _ := time.Parse(time.DateOnly, tt.today)
+		if got, err := ParseUntil(tt.typed, now); err != nil || got.Format(time.DateOnly) != tt.want {
+			t.Errorf("%+v: got %v, %v", tt, got, err)
+		}
+	}
+}
