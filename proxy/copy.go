@@ -112,7 +112,11 @@ func copyVersion(
 		return copyAttributes(write, asked, rq, src, current)
 	})
 	if errors.Is(err, seal.ErrTooLarge) {
-		return copyByEncrypting(rq, write, asked, src, s3.DefaultAlgorithm)
+		algorithm = s3.ParseAlgorithm(src.Object.Checksum.Algo)
+		if !algorithm.IsSet() {
+			algorithm = s3.DefaultAlgorithm
+		}
+		return copyByEncrypting(rq, write, asked, src, algorithm)
 	}
 	return o, err
 }

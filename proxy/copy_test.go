@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 )
@@ -38,4 +39,18 @@ func TestCopyWhileWriting(t *testing.T) {
 	}
 	close(stop)
 	writers.Wait()
+}
+
+func TestCopyWithLargeMetadataKeepsAlgorithm(t *testing.T) {
+	w := newBucket(t)
+	w.must(call{method: "PUT", path: "/bucket/first", body: []byte("whole")}, 200)
+	h := header("X-Amz-Copy-Source", "/bucket/first", "X-Amz-Checksum-Algorithm", "SHA256")
+	w.must(call{method: "PUT", path: "/bucket/second", header: h}, 200)
+
+	h = header("X-Amz-Copy-Source", "/bucket/second", "X-Amz-Metadata-Directive", "REPLACE")
+	h.Set("X-Amz-Meta-Long", strings.Repeat("x", 2000))
+	a := w.do(call{method: "PUT", path: "/bucket/third", header: h})
+	if !strings.Contains(string(a.body), "<ChecksumSHA256>") {
+		t.Errorf("got %s", a.body)
+	}
 }
