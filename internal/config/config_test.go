@@ -314,6 +314,9 @@ func TestS3Fault(t *testing.T) {
 }
 
 func TestKeepRules(t *testing.T) {
+	if got := (Keep{Daily: forGood}).String(); !strings.HasSuffix(got, "200 days") {
+		t.Errorf("daily = 1200 is called %q", got)
+	}
 	for i, want := range []string{
 		"2 days all, then daily for a month, weekly for a year, monthly for good",
 		"2 days all, then daily for a month, weekly for a year",

@@ -63,13 +63,13 @@ func (k Keep) String() string {
 	}
 	var then []string
 	for _, r := range rules {
-		switch r.n {
-		case 0:
-		case r.month:
+		switch {
+		case r.n == 0:
+		case r.n == r.month:
 			then = append(then, r.each+" for a month")
-		case r.year:
+		case r.n == r.year:
 			then = append(then, r.each+" for a year")
-		case forGood:
+		case r.n == forGood && r.unit == "month":
 			then = append(then, r.each+" for good")
 		default:
 			then = append(then, r.each+" for "+human.Count(r.n, r.unit))
