@@ -52,3 +52,14 @@ func TestUnreadableState(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestAccessKeyAtAbsolutePath(t *testing.T) {
+	target := &config.Target{AccessKeyFile: filepath.Join(t.TempDir(), "key")}
+	if err := os.WriteFile(target.AccessKeyFile, []byte("key"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r := &Recovery{file: filepath.Join(t.TempDir(), "coffer.toml")}
+	if !r.findAccessKeys(target, machine.SavedSettings{}) {
+		t.Error("the access key was not found")
+	}
+}

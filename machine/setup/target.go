@@ -118,7 +118,8 @@ func similar(path string) string {
 	dir = filepath.Clean(dir)
 	// The mistake may be in a folder above.
 	if !disk.Exists(dir) {
-		if dir == "/" {
+		// On Windows, even the root may be missing.
+		if dir == filepath.Dir(dir) {
 			return ""
 		}
 		dir = similar(dir)
