@@ -122,7 +122,8 @@ func (m *Machine) checkNoOverlap(c *config.Target) error {
 }
 
 // Off removes the key, the state of the targets, the history file and the secrets of the S3 endpoint from this
-// machine. It adds ".off" to the name of the settings file, and a number if that name is taken. The backups stay.
+// machine. It adds ".off" to the name of the settings file, and a number if that name is taken. The backups stay, and
+// so do secrets outside [SecretsFolder].
 func (m *Machine) Off() error {
 	if err := m.Ring.Forget(); err != nil {
 		return err
@@ -132,7 +133,7 @@ func (m *Machine) Off() error {
 		return err
 	}
 	for _, k := range m.Settings.S3.Keys {
-		if err := os.Remove(k.SecretFile); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := m.RemoveSecret(k.SecretFile); err != nil {
 			return err
 		}
 	}
@@ -142,6 +143,18 @@ func (m *Machine) Off() error {
 		settings = fmt.Sprintf("%s.off%d", m.File, n)
 	}
 	return os.Rename(m.File, settings)
+}
+
+// RemoveSecret deletes the file at an absolute path if it is in [SecretsFolder]. Any other file belongs to the user.
+func (m *Machine) RemoveSecret(path string) error {
+	ours, err := filepath.Abs(filepath.Join(filepath.Dir(m.File), SecretsFolder))
+	if err != nil || filepath.Dir(path) != ours {
+		return err
+	}
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // UniqueName adds a number to the name of t if another target has the same name.

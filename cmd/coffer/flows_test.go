@@ -17,6 +17,7 @@ import (
 	"unicode/utf16"
 
 	"coffer/backup"
+	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/test/need"
@@ -1280,4 +1281,21 @@ func TestOtherTargetWithoutPublicFile(t *testing.T) {
 
 	p.says("contains another target", exitFailed, "backup")
 	testuser.Shell(t, p.home, "diff -r target/repo "+other.path("target/repo"))
+}
+
+func TestSecretFilesOfEndpoint(t *testing.T) {
+	p := ready(t)
+	const settings = ".config/coffer/coffer.toml"
+	const secret = "a secret of my own; $(date)"
+	p.run(exitOK, "s3", "key", "add", "made")
+	p.check(os.WriteFile(p.path("secret"), []byte(secret), 0o600))
+	own := config.S3Key{AccessKey: "own", SecretFile: p.path("secret")}
+	p.check(config.Add(p.path(settings), &config.User{S3: config.S3{Keys: []config.S3Key{own}}}))
+	p.says("AWS_SECRET_ACCESS_KEY='"+secret+"'", exitOK, "s3", "env", "--key", "own")
+
+	p.run(exitOK, "--config", settings, "s3", "key", "remove", "made")
+	p.lacksFile(".config/coffer/secrets/s3-key-made")
+
+	p.run(exitOK, "off", "--yes")
+	p.hasFile("secret", secret)
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
@@ -365,7 +364,7 @@ func (a *app) s3Off(ctx context.Context, m *machine.Machine, yes bool) error {
 		return err
 	}
 	for _, k := range s3.Keys {
-		if err := a.removeSecret(k); err != nil {
+		if err := m.RemoveSecret(k.SecretFile); err != nil {
 			return err
 		}
 	}
@@ -439,7 +438,7 @@ func (a *app) s3Env(ctx context.Context, m *machine.Machine, id string) error {
 	}
 	a.printText("export AWS_ENDPOINT_URL=%s\nexport AWS_REGION=%s\nexport AWS_DEFAULT_REGION=%[2]s\n"+
 		"export AWS_ACCESS_KEY_ID=%s\nexport AWS_SECRET_ACCESS_KEY=%s",
-		e.Endpoint, e.Region, e.AccessKey, e.SecretKey)
+		human.ShellWord(e.Endpoint), human.ShellWord(e.Region), e.AccessKey, human.ShellWord(e.SecretKey))
 	return a.answer(e)
 }
 
@@ -572,20 +571,9 @@ func (a *app) s3KeyRemove(ctx context.Context, m *machine.Machine, id string) er
 	if err := config.Remove(a.configFile, "s3.key", id); err != nil {
 		return err
 	}
-	if err := a.removeSecret(k); err != nil {
+	if err := m.RemoveSecret(k.SecretFile); err != nil {
 		return err
 	}
 	a.note("%s is removed.", id)
 	return a.reloadService(ctx, m.Settings)
-}
-
-// removeSecret deletes the file with the secret of an access key, if coffer has created it.
-func (a *app) removeSecret(k config.S3Key) error {
-	if filepath.Dir(k.SecretFile) != filepath.Join(filepath.Dir(a.configFile), "secrets") {
-		return nil
-	}
-	if err := os.Remove(k.SecretFile); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }
