@@ -580,3 +580,24 @@ func TestReadAfterPrunes(t *testing.T) {
 		}
 	}
 }
+
+// The prune notices the deletion itself, without an earlier listing.
+func TestPruneSparesDeletedBackups(t *testing.T) {
+	f := newFixture(t)
+	f.write("letter", []byte("dear"))
+	s, _ := f.backup()
+	other := f.conf
+	other.CacheDir = ""
+	other.StateDir = ""
+	thief, err := Open(other)
+	must(t, err)
+	must(t, thief.Drop(t.Context(), s))
+
+	_, err = f.repo.Prune(t.Context(), maintenance.PruneOptions{Now: true, SpareDeleted: true})
+	if !errors.Is(err, maintenance.ErrDeleted) {
+		t.Fatalf("got %v", err)
+	}
+	_, err = f.repo.Unforget(t.Context(), nil)
+	must(t, err)
+	f.sound(f.src)
+}

@@ -24,6 +24,9 @@ import (
 type PruneOptions struct {
 	Now      bool // delete unneeded data at once; a running backup may have to store some data twice
 	Progress func(report.Progress)
+
+	// SpareDeleted makes the prune stop with [ErrDeleted] while [snapshot.Memory.Deleted] lists backups.
+	SpareDeleted bool
 }
 
 const (
@@ -34,6 +37,10 @@ const (
 
 // ErrListsLate means that a prune cannot delete at once, because the backend may list new backups late.
 var ErrListsLate = errors.New("a cloud drive frees space a day later")
+
+// ErrDeleted means that a prune has stopped, because it would end the chance to bring deleted backups back. It has
+// still extended the object locks.
+var ErrDeleted = errors.New("no space was freed, because another machine has deleted backups")
 
 // PruneReport says what a prune did.
 type PruneReport struct {
@@ -65,22 +72,26 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, er
 	})
 	defer stopProgress()
 
-	pruneErr := m.runPasses(ctx, o.Now, &result)
+	pruneErr := m.runPasses(ctx, o, &result)
 
 	// Extend the locks even if the prune has failed, because a thief can make it fail.
 	relockErr := m.Relock(ctx)
+	if errors.Is(pruneErr, ErrDeleted) {
+		// Callers expect this refusal, so it must not hide a failure.
+		return result, cmp.Or(relockErr, pruneErr)
+	}
 	if err := cmp.Or(pruneErr, relockErr); err != nil {
 		return result, fmt.Errorf("pruning: %w", err)
 	}
 	return result, nil
 }
 
-// runPasses runs one pass. With now, there is no waiting period, and it runs at least two: one names packs in a
+// runPasses runs one pass. With o.Now, there is no waiting period, and it runs at least two: one names packs in a
 // tombstone, and the next deletes them. A full backend is an error only if the passes have achieved nothing.
-func (m *Maintainer) runPasses(ctx context.Context, now bool, result *PruneReport) error {
+func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *PruneReport) error {
 	wait := snapshot.Waiting
 	passes := 1
-	if now {
+	if o.Now {
 		wait = 0
 		passes = 2
 	}
@@ -89,6 +100,7 @@ func (m *Maintainer) runPasses(ctx context.Context, now bool, result *PruneRepor
 	for n := 1; n <= passes; n++ {
 		before := result.Marked + result.Removed
 		p := m.newPass(wait, result)
+		p.spareDeleted = o.SpareDeleted
 		if err := p.run(upstream.LongTask(ctx)); err != nil {
 			return err
 		}
@@ -96,7 +108,7 @@ func (m *Maintainer) runPasses(ctx context.Context, now bool, result *PruneRepor
 		// On a full disk, one more pass copies more, and another pass deletes the originals.
 		full = p.full
 		progressed := result.Marked+result.Removed > before
-		if now && full != nil && progressed {
+		if o.Now && full != nil && progressed {
 			passes = min(n+2, maxPasses)
 		}
 	}
@@ -118,6 +130,8 @@ type pruner struct {
 	now        time.Time // when the tombstones had been read
 	minToMerge int       // merge small packs, index objects or tombstones only if there are this many
 	result     *PruneReport
+
+	spareDeleted bool // see PruneOptions
 
 	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
 	due        []pack.Name                       // packs and snapshots that this pass may delete, sorted
@@ -228,7 +242,15 @@ func (p *pruner) readSnapshots(ctx context.Context) error {
 		return err
 	}
 	p.snapshots = listing
-	return listing.Err()
+	if err := listing.Err(); err != nil {
+		return err
+	}
+
+	// The listing has noticed each deletion that this pass could carry out.
+	if deleted, _ := p.repo.catalog.Deleted(); p.spareDeleted && len(deleted) > 0 {
+		return ErrDeleted
+	}
+	return nil
 }
 
 // readIndex builds the table of all packs.

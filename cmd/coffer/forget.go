@@ -208,10 +208,6 @@ func (a *app) forgetAt(
 
 // pruneNow frees the space of deleted backups in repos. It returns the freed bytes, also after an error.
 func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.Repository) (int64, error) {
-	if err := refuseAfterForeignDeletion(ctx, t, repos); err != nil {
-		return 0, err
-	}
-
 	var freed int64
 	for _, repo := range repos {
 		release, err := a.awaitTurn(ctx, t.Machine)
@@ -219,7 +215,7 @@ func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.
 			return freed, err
 		}
 		meter := a.meter(repo.Name)
-		report, err := repo.Prune(ctx, maintenance.PruneOptions{Now: true, Progress: meter.update})
+		report, err := repo.Prune(ctx, maintenance.PruneOptions{Now: true, SpareDeleted: true, Progress: meter.update})
 		meter.stop()
 		release()
 
@@ -228,27 +224,15 @@ func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.
 			a.printText("%s: %v.", t.Name, err)
 			break
 		}
+		if deleted := checkup.Deleted(t); errors.Is(err, maintenance.ErrDeleted) && len(deleted) > 0 {
+			err = hint(fmt.Errorf("no space was freed, because %s", deleted[0].Text), deleted[0].Fix)
+		}
 		if err != nil {
 			return freed, fmt.Errorf("%s: %w", repo.Name, err)
 		}
 		freed += report.RemovedBytes
 	}
 	return freed, nil
-}
-
-// refuseAfterForeignDeletion returns an error if another machine has deleted backups of this one at t. A prune would
-// end the chance to bring them back.
-func refuseAfterForeignDeletion(ctx context.Context, t *machine.Target, repos []*machine.Repository) error {
-	// Only a listing notices such a deletion. If it fails, the prune fails, too, and explains why.
-	for _, repo := range repos {
-		_, _ = repo.Snapshots(ctx)
-	}
-
-	deleted := checkup.Deleted(t)
-	if len(deleted) == 0 {
-		return nil
-	}
-	return hint(fmt.Errorf("no space was freed, because %s", deleted[0].Text), deleted[0].Fix)
 }
 
 // advisedDeletions is the number of choices that "forget --now" names at a full target.

@@ -145,15 +145,11 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		forgotten += len(r.Removed)
 	}
 
-	// List the backups, so that Deleted knows whether another machine has deleted some of ours.
-	if _, err := repo.Snapshots(ctx); err == nil {
-		// A prune would end the chance to bring them back, so only extend the object locks.
-		if deleted, _ := repo.Deleted(); len(deleted) > 0 {
-			return "no space was freed, because another machine has deleted backups", repo.Relock(ctx)
-		}
+	r, err := repo.Prune(ctx, maintenance.PruneOptions{SpareDeleted: true})
+	if errors.Is(err, maintenance.ErrDeleted) {
+		// The status reports the deletion itself.
+		return err.Error(), nil
 	}
-
-	r, err := repo.Prune(ctx, maintenance.PruneOptions{})
 	if errors.Is(err, snapshot.ErrRollback) || errors.Is(err, snapshot.ErrBadSnapshot) {
 		err = damage(err, "See what is missing: coffer check")
 	}
