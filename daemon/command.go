@@ -89,8 +89,22 @@ func (d *Daemon) runOwed() {
 	d.group.Go(func() error {
 		defer close(d.owedDone)
 		for folder, o := range all {
-			d.runAfterCommand(d.ctx, folder, o)
+			d.owedFaults.Store(folder, d.runAfterCommand(d.ctx, folder, o))
 		}
 		return nil
 	})
+}
+
+// awaitOwed waits until runOwed has ended. If the owed command of f has failed, this becomes a problem of f.
+func (f *folder) awaitOwed() {
+	<-f.daemon.owedDone
+	fault, wasOwed := f.daemon.owedFaults.LoadAndDelete(f.config.Name)
+
+	// Without a command in the settings, no later backup would end the problem.
+	if !wasOwed || f.config.After == "" {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.afterError = fault.(string)
 }

@@ -1142,3 +1142,34 @@ func rename(t *testing.T, from, to string) {
 		t.Fatal(err)
 	}
 }
+
+func TestFailedOwedCommandIsProblem(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		owed := []byte(`{"owed":{"docs":{"after":"owed"}}}`)
+		if err := os.WriteFile(filepath.Join(state, "service.json"), owed, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		docs := testFolder("docs")
+		docs.After = "next"
+		shell := func(_ context.Context, _, command string) error {
+			if command == "owed" {
+				return errors.New("the server does not start")
+			}
+			time.Sleep(time.Minute)
+			return nil
+		}
+		b := begin(t, state, func(_ bench, c *setup) { c.shell = shell }, docs)
+		reported := func() bool {
+			return slices.ContainsFunc(b.Status().Problems, func(p Problem) bool { return p.Kind == "command" })
+		}
+
+		time.Sleep(time.Second)
+		if !reported() {
+			t.Error("the failure is not reported")
+		}
+		time.Sleep(10 * time.Minute)
+		if reported() {
+			t.Error("the problem stays after the command has succeeded")
+		}
+	})
+}

@@ -66,7 +66,7 @@ func (f *folder) missing() bool {
 // run watches until ctx is done.
 func (f *folder) run(ctx context.Context) {
 	// The jobs wait for watched. So no backup begins before the commands that the last service owed have run.
-	<-f.daemon.owedDone
+	f.awaitOwed()
 	if f.watches() {
 		f.watcher.sync()
 	}
