@@ -323,15 +323,8 @@ func (c *Catalog) Originals(ctx context.Context, forgotten bool) (originals []*S
 		l.Counted = append(l.Counted, removed...)
 	}
 
-	c.view(func(m *machineState) {
-		originals = filter(newestVersions(l.Counted), func(s *Snapshot) bool {
-			// A thief's snapshot is one that would belong to this machine, except that it arrived after the theft. Its
-			// copy would count as this machine's.
-			fromThief := !m.owns(s) && slices.ContainsFunc(m.Earlier, s.isPartOf)
-			return !s.Incomplete && !fromThief
-		})
-	})
-	return originals, l.Err()
+	complete := filter(newestVersions(l.Counted), func(s *Snapshot) bool { return !s.Incomplete })
+	return c.WithoutForged(complete), l.Err()
 }
 
 // Export returns a copy of s without the fields that refer to objects of its repository.

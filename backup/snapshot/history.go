@@ -122,7 +122,39 @@ func filter(all []*Snapshot, keep func(*Snapshot) bool) []*Snapshot {
 }
 
 // owns reports whether s belongs to this machine.
-func (m *machineState) owns(s *Snapshot) bool { return s.belongsTo(m.History, m.Earlier) }
+func (m *machineState) owns(s *Snapshot) bool {
+	if s.belongsTo(m.History, m.Earlier) {
+		return true
+	}
+
+	// A thief can replace a snapshot by an equal version that arrives late, and has no voucher.
+	return slices.ContainsFunc(m.Earlier, s.isPartOf) && m.remembers(s.version())
+}
+
+// remembers reports whether this machine has stored or needs a snapshot, in any repository.
+func (m *machineState) remembers(v version) bool {
+	needed := func(o SeenObject) bool { return o.Needed && o.Version == v }
+	for _, repo := range m.Repos {
+		if repo != nil && (slices.Contains(repo.Wrote, v) || slices.ContainsFunc(repo.Seen, needed)) {
+			return true
+		}
+	}
+	return false
+}
+
+// fromThief reports whether s would belong to this machine, except that it arrived after a theft.
+func (m *machineState) fromThief(s *Snapshot) bool {
+	return !m.owns(s) && slices.ContainsFunc(m.Earlier, s.isPartOf)
+}
+
+// WithoutForged returns all, except the snapshots that claim to be this machine's but arrived after a theft. A copy of
+// such a snapshot would get a voucher.
+func (x *Memory) WithoutForged(all []*Snapshot) (honest []*Snapshot) {
+	x.view(func(m *machineState) {
+		honest = slices.DeleteFunc(slices.Clone(all), m.fromThief)
+	})
+	return honest
+}
 
 // wrote reports whether this machine wrote s into its present history.
 func (m *machineState) wrote(s *Snapshot) bool {

@@ -147,7 +147,10 @@ func (p *Publisher) Saved(ctx context.Context, s *Snapshot) bool {
 // names packs in a tombstone. Only a later prune deletes these packs, and that prune sees the snapshot. FORMAT.md
 // contains the proof.
 func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
-	if s.history == (pack.Name{}) {
+	// A forged snapshot may have no history. Its copy or its next version must not get the history of this machine.
+	var none pack.Name
+	storedWithNone := s.History == none.String()
+	if s.history == none && !storedWithNone {
 		s.history = p.history
 		s.History = p.history.String()
 		s.earlier = p.earlier

@@ -104,12 +104,18 @@ func copyGaps(r history.Copied) (gaps []report.Gap) {
 	for _, f := range r.Failed {
 		gaps = append(gaps, report.Gap{Kind: "not copied", Text: config.FolderName(f.Path) + ": " + f.Err})
 	}
+
+	const keepOriginals = "A thief may have made such backups. If they are yours, keep the originals."
+	if r.AfterTheft > 0 {
+		text := fmt.Sprintf("Not copied: %s that arrived after the theft.", human.Count(r.AfterTheft, "backup"))
+		gaps = append(gaps, report.Gap{Kind: "not copied", Text: text, Hint: keepOriginals})
+	}
 	if r.Doubtful > 0 {
 		gaps = append(gaps, report.Gap{
 			Kind: "not copied",
 			Text: fmt.Sprintf("Not copied: %s with an older key, but later than a backup with a newer key.",
 				human.Count(r.Doubtful, "backup")),
-			Hint: "A thief may have made such backups. If they are yours, keep the originals.",
+			Hint: keepOriginals,
 		})
 	}
 	if len(r.Partial) > 0 {

@@ -140,3 +140,20 @@ func TestRevivedBackupsOnLaterMachine(t *testing.T) {
 	third := second.recovers("new", target, stolen.home+".key")
 	third.sees("dear", "restore", third.path("letter"), "--at", revived, "--to", "-")
 }
+
+func TestImportLeavesOutBackupsAfterTheft(t *testing.T) {
+	stolen := ready(t)
+	stolen.saves("dear")
+	target := stolen.path("target")
+	key := stolen.home + ".key"
+	storedDaysAgo(t, target)
+	stolen.saves("forged")
+
+	second := newPerson(t)
+	second.run(exitOK, "recover", "--yes", "--target", target, "--paper-key", key, "--rewind", "yesterday")
+	out, _ := second.command("import", target, "--paper-key", key).CombinedOutput()
+	if !strings.Contains(string(out), "Not copied: 1 backup that arrived after the theft") {
+		t.Errorf("the import says: %s", out)
+	}
+	second.sees("dear", "restore", second.path("letter"), "--to", "-")
+}

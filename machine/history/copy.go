@@ -18,6 +18,10 @@ type Copied struct {
 
 	// Doubtful is the number of later backups with an older key. They were not copied.
 	Doubtful int
+
+	// AfterTheft is the number of backups that were not copied because they arrived after a theft. It counts only
+	// those from repositories that were opened without the state of this machine.
+	AfterTheft int
 }
 
 // CopyTo copies the backups to t. It reads them from the first other target that answers.
@@ -57,6 +61,11 @@ func Copy(
 		}
 	}
 	all := Copied{Doubtful: len(setAside(anyFolders, h))}
+
+	// The machine that vouches for the copies must judge the originals. from may know nothing of its theft.
+	honest := to.WithoutForged(h.Backups)
+	all.AfterTheft = len(h.Backups) - len(honest)
+	h.Backups = honest
 
 	// An import copies only one backup with each origin, and a thief can claim any origin. So an older key has its turn
 	// only after all backups with the newer keys are copied.
