@@ -391,6 +391,7 @@ func (w *world) accept(int) {
 func (w *world) expectNoMoreLoss() {
 	if !w.anyDrive((*drive).faulty) && !w.picsAway && !w.cardAway {
 		w.accident = w.anyDrive(func(d *drive) bool { return !d.target || d.clone != nil })
+		w.movedBackInTime = false
 		w.backup()
 	}
 }
