@@ -260,6 +260,7 @@ func begin(t *testing.T, state string, change func(bench, *setup), folders ...fo
 	start := time.Now()
 	c.system.clocks = func() clockReading { return clockReading{time.Now().Round(0), "boot", time.Since(start)} }
 	c.system.disks = b.disks.list
+	c.system.anyLocked = func() bool { return false }
 	c.system.missing = func(string) bool { return false }
 	c.system.flush = func(string) error {
 		b.disks.mu.Lock()
@@ -331,6 +332,9 @@ func inBubble(t *testing.T, fn func(t *testing.T, state string, start time.Time)
 		state = dir
 		defer os.RemoveAll(dir)
 	}
+
+	// Without this variable, the service reads /etc/localtime in each minute of these months.
+	t.Setenv("TZ", os.Getenv("TZ"))
 	synctest.Test(t, func(t *testing.T) { fn(t, state, time.Now()) })
 }
 

@@ -249,7 +249,7 @@ func (t *target) status() TargetStatus {
 	s.Here = t.here
 	s.Busy = t.working > 0 || soon
 	s.Silent = t.silent
-	s.Locked = t.config.Disk != "" && !t.here && !t.connected && disk.AnyLocked()
+	s.Locked = t.config.Disk != "" && !t.here && !t.connected && t.daemon.config.anyLocked()
 	if t.mountFailed {
 		s.Mount = mountCommand(t.daemon.config.device(t.config.Disk))
 	}

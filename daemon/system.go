@@ -31,6 +31,7 @@ type system struct {
 	plan       func(*machine.Machine) plan
 	clocks     func() clockReading
 	disks      func() ([]disk.Disk, error)
+	anyLocked  func() bool
 	watchDisks func(ctx context.Context, fn func()) error
 	flush      func(path string) error
 	device     func(uuid string) string // path of the disk's device; "": the disk is not plugged in
@@ -54,6 +55,7 @@ var realSystem = system{
 	plan:       planFor,
 	clocks:     readClocks,
 	disks:      disk.List,
+	anyLocked:  disk.AnyLocked,
 	watchDisks: disk.Watch,
 	flush:      disk.Flush,
 	device:     disk.Device,
