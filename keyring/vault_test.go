@@ -8,6 +8,8 @@ import (
 	"coffer/test/testvault"
 )
 
+func init() { testvault.UseCheapHashes() }
+
 // TestMetadata lets an old machine add a target. It keeps the better access keys of another machine.
 func TestMetadata(t *testing.T) {
 	c := testvault.New(t, 1).Laptops[0]

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"regexp"
 	"runtime/debug"
@@ -20,9 +21,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
-	"coffer/ppss"
 	"coffer/test/need"
-	"coffer/vault/client"
 )
 
 // shown is an [ask.Screen] without its functions.
@@ -234,6 +233,8 @@ func (p *person) flowWith(sc script, at int, instead reaction, args []string) *f
 			continue
 		}
 		if e.Screen == nil {
+			// The process closes the pipe when it exits. An earlier kill would lose its counters for "make cover".
+			_, _ = io.Copy(io.Discard, fromFlow)
 			break
 		}
 
@@ -437,7 +438,6 @@ func mainOrFlow() {
 	syscall.CloseOnExec(3)
 	syscall.CloseOnExec(4)
 
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	face := &scriptedFace{

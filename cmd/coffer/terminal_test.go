@@ -10,9 +10,14 @@ import (
 
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
+	"coffer/test/testvault"
 )
 
-func TestMain(m *testing.M) { testuser.Main(m, "coffer", mainOrFlow) }
+func TestMain(m *testing.M) {
+	// The tests in test/e2e pay the real cost of passwords and cards.
+	testvault.UseCheapHashes()
+	testuser.Main(m, "coffer", mainOrFlow)
+}
 
 // person uses coffer on a computer with a home folder of its own.
 type person struct {
@@ -26,7 +31,8 @@ type person struct {
 var noonZone = fmt.Sprintf("Etc/GMT%+d", time.Now().UTC().Hour()-12)
 
 func newPerson(t *testing.T) *person {
-	m := testuser.New(t, "TMPDIR="+os.TempDir(), "TZ="+noonZone, "XDG_RUNTIME_DIR=")
+	// The tests start thousands of short commands. With GOGC, these collect no garbage while zxcvbn builds its tables.
+	m := testuser.New(t, "TMPDIR="+os.TempDir(), "TZ="+noonZone, "XDG_RUNTIME_DIR=", "GOGC=800")
 	m.Env = append(m.Env, "COFFER_CONFIG="+m.Path(".config/coffer/coffer.toml"))
 	return &person{m, t, m.Home, nil}
 }

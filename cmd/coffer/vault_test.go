@@ -14,19 +14,16 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/env"
 	"coffer/keyring"
-	"coffer/ppss"
 	"coffer/seal"
 	"coffer/test/testfiles"
 	"coffer/test/testminio"
 	"coffer/test/testuser"
 	"coffer/test/testvault"
-	"coffer/vault/client"
 )
 
 const vaultPassword = "correct-horse-and-a-stapler"
 
-// computer is a machine with a home folder of its own. Its commands run in the test's process, so that the vault's
-// password costs little.
+// computer is a machine with a home folder of its own. Its commands run in the test's process.
 type computer struct {
 	t    *testing.T
 	home string
@@ -34,7 +31,6 @@ type computer struct {
 }
 
 func newComputer(t *testing.T) *computer {
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	return &computer{t, t.TempDir(), nil}
 }
 

@@ -10,13 +10,14 @@ import (
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine"
-	"coffer/ppss"
 	"coffer/seal"
 	"coffer/test/testfiles"
 	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
+
+func init() { testvault.UseCheapHashes() }
 
 var (
 	disk       = config.Target{Name: "Backup", Disk: "1111", Path: "coffer"}
@@ -209,7 +210,6 @@ func TestRecordKeyAlone(t *testing.T) {
 
 // The 30 days begin when no server answers at a printed address, and end when one does.
 func TestNoteAnswers(t *testing.T) {
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	ctx, key := t.Context(), seal.NewKey()
 	m := newMachine(t, key)
 	server := testvault.New(t, 0).NewServer()

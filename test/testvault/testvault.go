@@ -48,6 +48,13 @@ func (InMemory) Evaluate(_ context.Context, _, record []byte, blinded [33]byte) 
 // Destroy implements [node.Token].
 func (InMemory) Destroy(context.Context, []byte, []byte) error { return nil }
 
+// UseCheapHashes makes Argon2 cheap for all passwords and cards of this process. Call it before the first test. Cards
+// and invitations then work only in processes that have called it, too.
+func UseCheapHashes() {
+	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
+	protocol.CardMemory = 64
+}
+
 // Names are the names of the friends, in the order of the membership.
 var Names = []string{"Anna", "Ben", "Cleo", "Dora", "Emil"}
 

@@ -12,12 +12,13 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
 	"coffer/keyring"
-	"coffer/ppss"
 	"coffer/seal"
 	"coffer/test/testvault"
 	"coffer/vault/client"
 	"coffer/vault/protocol"
 )
+
+func init() { testvault.UseCheapHashes() }
 
 const goodPassword = "correct-horse-and-a-stapler"
 
@@ -74,7 +75,6 @@ func askInSteps(ctx context.Context, d *Dialog) (keys []seal.Key, err error) {
 
 // vaultWithPassword returns a vault of n servers that protects a key with goodPassword, and the card.
 func vaultWithPassword(t *testing.T, n int) (*testvault.Vault, client.Card) {
-	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	v := testvault.New(t, n)
 	set, err := v.Laptops[0].Register(t.Context(), goodPassword, false)
 	must(t, err)
