@@ -73,12 +73,13 @@ endif
 recording: need-demo ## records the picture in README.md from a real session
 	go test -count=1 -timeout 1h -tags exhaustive -run '^TestRecording$$' ./test/e2e -args -picture=$(CURDIR)/docs/demo.svg
 
-# The longest package comes first. Many tests only wait, so more of them run at once than there are cores.
-GO_TEST := go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5
+# Many tests only wait, so more of them run at once than there are cores. The longest packages come first.
+GO_TEST := go test -vet=off -count=1 -timeout 40m -p 4 -parallel 5
+LONGEST_FIRST := ./cmd/coffer ./test/e2e ./test/chaos ./service ./upstream/... ./vault ./...
 
 .PHONY: test
 test: need-test test-tools ## backups, the S3 endpoint and the vault, with SoftHSM, MinIO and small tools
-	COFFER_TESTS=$(LIGHT_MODE) $(GO_TEST) -skip '^$(HEAVY_PATTERN)$$' ./test/e2e ./...
+	COFFER_TESTS=$(LIGHT_MODE) $(GO_TEST) -skip '^$(HEAVY_PATTERN)$$' $(LONGEST_FIRST)
 
 .PHONY: test-heavy
 test-heavy: need-heavy tools ## the tests that "make test" leaves out: Chromium, Wine, PostgreSQL, systemd and AWS's clients
@@ -86,7 +87,7 @@ test-heavy: need-heavy tools ## the tests that "make test" leaves out: Chromium,
 
 .PHONY: cover
 cover: need-test test-tools ## the coverage of each package by "make test", with the programs that tests start (PACKAGES=./machine/... runs only their tests)
-	COFFER_TESTS=$(LIGHT_MODE) tools/cover.sh $(GO_TEST) -skip '^$(HEAVY_PATTERN)$$' $(or $(PACKAGES),./test/e2e ./...)
+	COFFER_TESTS=$(LIGHT_MODE) tools/cover.sh $(GO_TEST) -skip '^$(HEAVY_PATTERN)$$' $(or $(PACKAGES),$(LONGEST_FIRST))
 
 # the tests in test/e2e that the tag exhaustive adds or extends
 PACKAGED := TestFamily|TestRelease|TestPackagesReproducible
@@ -98,7 +99,8 @@ test-all: need-heavy check-fast test test-heavy test-race test-programs test-bin
 .PHONY: test-release
 test-release: test-all test-race-heavy test-mysql cross test-packages test-searches test-phones ## everything: test-all, test-race-heavy, test-mysql, cross, test-packages, test-searches and test-phones
 
-RACE_TEST := GORACE=atexit_sleep_ms=10 go test -race -timeout 40m -p 3
+# check-fast runs vet. With -race, "go test" would analyse all libraries again.
+RACE_TEST := GORACE=atexit_sleep_ms=10 go test -vet=off -race -timeout 40m -p 3
 
 .PHONY: test-race
 test-race: need-test test-tools ## the light tests of the packages with the race detector
