@@ -8,6 +8,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -303,4 +304,28 @@ func TestFailedNewKeyTakesNoRoom(t *testing.T) {
 	if _, _, err := s.NewKey(t.Context(), []byte("anna")); err == nil || objects() != before {
 		t.Errorf("%v, with %d more objects", err, objects()-before)
 	}
+}
+
+// A server with a damaged identity does not start, and destroys no keys, because they may belong to another server.
+func TestDamagedIdentity(t *testing.T) {
+	token := testtoken.New(t, testtoken.SoftHSM)
+	s := newServer(t, testtoken.SoftHSM, token)
+	anna := s.newKey("anna")
+	file := filepath.Join(s.dir, "identity")
+	sound, err := os.ReadFile(file)
+	must(t, err)
+
+	for _, damaged := range [][]byte{nil, sound[:len(sound)/2], []byte("{}")} {
+		must(t, os.WriteFile(file, damaged, 0o600))
+		_, openErr := keystore.Open(s.dir, token.Settings)
+		for _, err := range []error{openErr, keystore.Erase(s.dir, token.Settings)} {
+			if err == nil || !strings.Contains(err.Error(), file) {
+				t.Errorf("with %d bytes: got %v, want an error that names the file", len(damaged), err)
+			}
+		}
+	}
+
+	must(t, os.WriteFile(file, sound, 0o600))
+	s.restart()
+	s.evaluates(anna, nil)
 }

@@ -3,6 +3,7 @@ package restic
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 )
 
@@ -21,5 +22,23 @@ func TestOpenKeyBounds(t *testing.T) {
 	}
 	if got := fmt.Sprintf("%v %+v %s", &key{}, struct{ K *key }{&key{}}, &key{}); got != "restic.key(hidden) {K:restic.key(hidden)} restic.key(hidden)" {
 		t.Errorf("a key prints %s", got)
+	}
+}
+
+// The values are results of makedev in glibc.
+func TestDeviceNumbers(t *testing.T) {
+	for rdev, want := range map[uint64][2]uint32{0x801: {8, 1}, 0x120006783459a: {0x12345, 0x6789a}} {
+		node := Node{Rdev: rdev}
+		if major, minor := node.DeviceNumbers(); major != want[0] || minor != want[1] {
+			t.Errorf("%#x: got %#x and %#x, want %#x", rdev, major, minor, want)
+		}
+	}
+}
+
+func TestDamagedID(t *testing.T) {
+	for _, text := range []string{"", strings.Repeat("a", 66), strings.Repeat("x", 64)} {
+		if err := new(ID).UnmarshalText([]byte(text)); !errors.Is(err, ErrCorrupt) {
+			t.Errorf("%q: %v", text, err)
+		}
 	}
 }

@@ -1,8 +1,11 @@
 package apps
 
 import (
+	"encoding/json"
+	"errors"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,6 +15,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/ignore"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
 
@@ -68,5 +72,106 @@ func TestCommandHasOwnSession(t *testing.T) {
 	own, _ := unix.Getsid(0)
 	if got, err := output(t.Context(), "nobody", nil, "cat", "/proc/self/stat"); err != nil || strings.Fields(got)[5] == strconv.Itoa(own) {
 		t.Errorf("%s, %v; this session is %d", got, err, own)
+	}
+}
+
+// An app's folder counts as backed up only if a backup really has its files.
+func TestFolderContaining(t *testing.T) {
+	settings := &config.User{Folders: []config.Folder{
+		{Path: "/srv", Exclude: []string{"cache"}},
+		{Path: "/dumps", Command: []string{"true"}},
+		{Path: "/s3/photos", Bucket: "photos"},
+	}}
+	for dir, want := range map[string]bool{
+		"/srv": true, "/srv/shop/db": true,
+		"/srv2": false, "/srv/cache": false, "/srv/shop/cache/db": false, "/dumps/db": false, "/s3/photos": false,
+	} {
+		if got := folderContaining(settings, dir) != nil; got != want {
+			t.Errorf("%s is backed up: %v, want %v", dir, got, want)
+		}
+	}
+}
+
+// Only writable folders outside the system contain the data of a container.
+func TestMountsOfContainer(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	testfiles.Must(t, err)
+	testuser.Shell(t, dir, "mkdir -p data/db themes; touch file; ln -s /etc link")
+	inspected := strings.ReplaceAll(`{"Name": "shop", "Mounts": [
+		{"Source": "DIR/data", "Destination": "/data", "RW": true},
+		{"Source": "DIR/themes", "Destination": "/themes"},
+		{"Source": "DIR/file", "Destination": "/file", "RW": true},
+		{"Source": "DIR/link", "Destination": "/link", "RW": true},
+		{"Source": "DIR/gone", "Destination": "/gone", "RW": true},
+		{"Source": "/", "Destination": "/host", "RW": true}]}`, "DIR", dir)
+	var shop Container
+	testfiles.Must(t, json.Unmarshal([]byte(inspected), &shop))
+
+	if got := shop.Folders(); !slices.Equal(got, []string{dir + "/data"}) {
+		t.Errorf("the container stores files in %q", got)
+	}
+	for inside, want := range map[string][]Server{
+		"/data/db":  {{Dir: dir + "/data/db", Container: "shop"}},
+		"/database": nil,
+		"/themes":   nil,
+	} {
+		if got := mountedAt([]Container{shop}, inside); !slices.Equal(got, want) {
+			t.Errorf("%s: got %+v, want %+v", inside, got, want)
+		}
+	}
+}
+
+// The settings of a dump lead back to its server. A dump can run commands, so the server's user loads it.
+func TestLoadMatchesDump(t *testing.T) {
+	for want, server := range map[string]Server{
+		"setsid -w runuser -u anna -- sh -c 'psql -d postgres'": {Kind: kinds[0], runAs: "anna"},
+		"docker exec -i shop sh -c 'mariadb -u root'":           {Kind: kinds[1], Container: "shop"},
+	} {
+		server.Dir = "/srv/db"
+		settings := &config.User{Folders: []config.Folder{server.Dump()}}
+		if !hasDump(settings, "/srv/db") || hasDump(settings, "/srv") {
+			t.Errorf("%+v is not the dump of exactly this server", settings.Folders)
+		}
+		if found, ok := Of(server.Dump()); !ok || found.Load() != want {
+			t.Errorf("got %q, %v; want %q", found.Load(), ok, want)
+		}
+	}
+}
+
+// Only a refusal by the server means that a dump is bad. TestDatabaseServers runs the scripts of real servers.
+func TestResultsOfRehearsal(t *testing.T) {
+	t.Setenv("INVOCATION_ID", "")
+	rehearse := func(script string, size int64) (int, error) {
+		server := Server{Kind: &Kind{rehearsal: script, serverUser: "nobody"}}
+		return server.Rehearse(t.Context(), strings.NewReader("cakes\npies\n"), size)
+	}
+
+	if tables, err := rehearse(`[ "$(id -u)" != 0 ]; wc -l`, 11); tables != 2 || err != nil {
+		t.Errorf("got %d tables, %v", tables, err)
+	}
+	_, err := rehearse("echo 'ERROR: no pies' >errors; refused", 11)
+	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no pies") {
+		t.Errorf("after a refusal: %v", err)
+	}
+	if _, err := rehearse("wc -l", 1<<60); err == nil || errors.Is(err, ErrRefused) {
+		t.Errorf("without room: %v", err)
+	}
+	if _, err := rehearse("", 11); err == nil || errors.Is(err, ErrRefused) {
+		t.Errorf("without a script: %v", err)
+	}
+}
+
+// The service hands each command to systemd, which must not replace the variables in it.
+func TestCommandOfService(t *testing.T) {
+	// The command does not run, so its program only has to exist.
+	bin := t.TempDir()
+	testuser.Shell(t, bin, "ln -s /bin/false systemd-run")
+	t.Setenv("PATH", bin)
+	t.Setenv("INVOCATION_ID", "1")
+
+	cmd, err := prepare(t.Context(), "shop", []string{"sh", "-c", "echo $HOME"})
+	testfiles.Must(t, err)
+	if !strings.HasSuffix(cmd.String(), " --uid=shop -- sh -c echo $$HOME") {
+		t.Errorf("the service runs %s", cmd)
 	}
 }

@@ -235,6 +235,11 @@ func TestMoveToOtherTarget(t *testing.T) {
 	m.Must("coffer", "check", "--repair", "--give-up")
 	m.says(0, []string{"given up"}, "s3", "move", "--cancel")
 
+	// A restart does not resume the move.
+	service.Stop()
+	service, c = m.serveS3("photos")
+	expectObject(t, c, "dog", "a dog")
+
 	for _, step := range []struct{ to, from string }{{second, first}, {first, second}, {second, first}} {
 		if left := objectFiles(step.to); len(left) > 0 {
 			t.Errorf("%s still has %v", step.to, left)

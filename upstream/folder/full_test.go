@@ -99,3 +99,39 @@ func TestFolderOnFullDisk(t *testing.T) {
 		t.Errorf("the reserve file is missing: %v", err)
 	}
 }
+
+// On a full disk, only a write that asks for the reserve succeeds. Without it, coffer could not delete any backup.
+func TestReserveOnFullDisk(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+	dir := t.TempDir()
+	mount(t, "tmpfs", dir, 0, "size=8m")
+	f, err := folder.Create(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	put := func(name string, size int, o upstream.PutOptions) error {
+		_, err := f.Put(t.Context(), name, bytes.NewReader(backendtest.Bytes(size)), int64(size), o)
+		return err
+	}
+
+	// The first large object creates the reserve.
+	if err := put("pack", 2<<20, upstream.PutOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if os.WriteFile(filepath.Join(dir, "film"), make([]byte, 8<<20), 0o600) == nil {
+		t.Fatal("the disk is not full")
+	}
+
+	if err := put("tombstone", 1000, upstream.PutOptions{}); !errors.Is(err, upstream.ErrFull) {
+		t.Errorf("without the reserve: %v", err)
+	}
+	if err := put("tombstone", 1000, upstream.PutOptions{Reserve: true}); err != nil {
+		t.Errorf("with the reserve: %v", err)
+	}
+	if err := put("large", 2<<20, upstream.PutOptions{Reserve: true}); !errors.Is(err, upstream.ErrFull) {
+		t.Errorf("with more than the reserve: %v", err)
+	}
+}

@@ -350,3 +350,41 @@ func TestFailureHidesNoDamage(t *testing.T) {
 		t.Errorf("got %v, want damage", err)
 	}
 }
+
+// If no server can load a dump, the rehearsal says so. That is no damage.
+func TestRehearseDumpWithoutServer(t *testing.T) {
+	h := newHome(t)
+	h.write("db.sql", "create table cakes ();")
+	h.source = filepath.Join(h.source, "db.sql")
+	h.backup("laptop", time.Now())
+	h.c.Folders[0].Command = []string{"sh", "-c", "PGHOST=/nowhere pg_dumpall --clean --if-exists"}
+
+	got, err := h.run("rehearse")
+	if err != nil || !strings.Contains(got, "1 of 1 file") || !strings.Contains(got, "\ndocs was not loaded: ") {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
+func TestCompareNoticesWrongMetadata(t *testing.T) {
+	h := newHome(t)
+	h.write("restored", "content")
+	restored := filepath.Join(h.source, "restored")
+	info, err := os.Stat(restored)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for wrong, change := range map[string]func(*snapshot.Entry){
+		"nothing": func(*snapshot.Entry) {},
+		"size":    func(e *snapshot.Entry) { e.Size++ },
+		"time":    func(e *snapshot.Entry) { e.ModTime = e.ModTime.Add(time.Second) },
+		"mode":    func(e *snapshot.Entry) { e.Mode ^= 0o004 },
+	} {
+		saved := snapshot.Entry{Size: info.Size(), ModTime: info.ModTime(), Mode: uint32(info.Mode().Perm())}
+		change(&saved)
+		err := compare(restored, filepath.Join(h.source, "deleted"), saved)
+		if (err == nil) != (wrong == "nothing") {
+			t.Errorf("%s is wrong: got %v", wrong, err)
+		}
+	}
+}

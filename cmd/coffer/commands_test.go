@@ -1,0 +1,56 @@
+//go:build linux
+
+package main
+
+import (
+	"testing"
+
+	"coffer/test/testuser"
+)
+
+func TestConfigEdit(t *testing.T) {
+	p := ready(t)
+	p.env = []string{"EDITOR=false"}
+	p.says("Running false", exitFailed, "config", "edit")
+
+	p.env = []string{"EDITOR=sed -i 1imistake=1"}
+	p.says("Correct it: coffer config edit", exitConfig, "config", "edit")
+
+	// The command also opens settings that have a mistake.
+	p.env = []string{"EDITOR=false", "VISUAL=sed -i 1d"}
+	p.run(exitOK, "config", "edit")
+}
+
+// "coffer off" removes the key, so it does nothing unless the user types the name of the machine.
+func TestOffNeedsConfirmation(t *testing.T) {
+	p := ready(t)
+	p.says("Missing --yes", exitUsage, "off")
+
+	terminal := p.types("off")
+	terminal.Reads("to go on: ")
+	terminal.Types("yes")
+	terminal.Ends(exitFailed)
+	p.saves("the key is still here")
+}
+
+func TestUnknownCommand(t *testing.T) {
+	p := newPerson(t)
+	p.says("Did you mean: coffer restore", exitUsage, "restor")
+	p.says("coffer key --help", exitUsage, "key", "marmalade")
+}
+
+func TestImportFromRestic(t *testing.T) {
+	restic := testuser.Program(t, "restic")
+	p := ready(t)
+	p.write("password", "secret")
+	p.write("docs/letter", "Dear Anna,")
+	p.Env = append(p.Env, "RESTIC_REPOSITORY=old", "RESTIC_PASSWORD_FILE=password")
+	p.Sh(restic + " init; " + restic + " backup ~/docs; rm docs/letter")
+
+	p.says("Mount it as a folder first", exitUsage, "import", "sftp:nas:/old")
+	p.run(exitOK, "import", "old")
+	p.run(exitOK, "restore", p.path("docs/letter"))
+	if got := p.Read("docs/letter"); got != "Dear Anna," {
+		t.Errorf("the letter contains %q", got)
+	}
+}
