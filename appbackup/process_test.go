@@ -251,8 +251,15 @@ func TestKilledRestores(t *testing.T) {
 		if state := p.status().State; state != Restoring {
 			t.Fatalf("kill %d: the state is %q", app.KillAt, state)
 		}
-		for name, content := range p.files() {
-			if whole, known := want[name]; known && content != whole {
+
+		// Only root could read the temporary files next to these.
+		for name, whole := range want {
+			content, err := os.ReadFile(filepath.Join(p.config.Files, name))
+			if os.IsNotExist(err) {
+				continue
+			}
+			must(t, err)
+			if string(content) != whole {
 				t.Fatalf("kill %d: %s is visible before it is complete", app.KillAt, name)
 			}
 		}
