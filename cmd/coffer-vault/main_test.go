@@ -216,46 +216,56 @@ func TestKilledFirstStart(t *testing.T) {
 	for name, hardware := range map[string]bool{"SoftHSM": false, "an HSM with its own token": true} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			m := prepareMachine(t, "Anna")
-			run := filepath.Join(m.dir, "run")
-			m.Env = append(m.Env, "RUNTIME_DIRECTORY="+run)
-			keepToken := func() {}
-			if hardware {
-				keepToken = m.initToken()
-			}
-			seen := make(map[string]bool)
-			for _, name := range m.files() {
-				seen[name] = true
-			}
-			kills := 0
-			for killed := true; killed; {
-				m.launch()
-				killed = false
-				for !killed && !m.answers() {
-					if m.Ended() {
-						t.Fatalf("after %d kills, the server does not start", kills)
-					}
-					for _, name := range m.files() {
-						killed = killed || !seen[name]
-						seen[name] = true
-					}
-				}
-				m.Kill()
-				keepToken()
-				if killed {
-					kills++
-				}
-			}
-			if hardware { // as if the server was killed after the token had made the keys
-				m.undoFirstStart()
-			}
-			m.start()
-			m.up()
-			if kills < 3 { // a busy machine misses some steps
-				t.Errorf("only %d steps were interrupted", kills)
-			}
+
+			// On a busy machine, the server may take many steps between two looks at its files.
+			testuser.Eventually(t, "a first start with three kills", func() bool {
+				return killFirstStart(t, hardware) >= 3
+			})
 		})
 	}
+}
+
+// killFirstStart starts a new server, and kills it whenever it has a new file. In the end, the server must work.
+func killFirstStart(t *testing.T, hardware bool) (kills int) {
+	m := prepareMachine(t, "Anna")
+	run := filepath.Join(m.dir, "run")
+	m.Env = append(m.Env, "RUNTIME_DIRECTORY="+run)
+	keepToken := func() {}
+	if hardware {
+		keepToken = m.initToken()
+	}
+
+	seen := make(map[string]bool)
+	for _, name := range m.files() {
+		seen[name] = true
+	}
+
+	for killed := true; killed; {
+		m.launch()
+		killed = false
+		for !killed && !m.answers() {
+			if m.Ended() {
+				t.Fatalf("after %d kills, the server does not start", kills)
+			}
+			for _, name := range m.files() {
+				killed = killed || !seen[name]
+				seen[name] = true
+			}
+		}
+		m.Kill()
+		keepToken()
+		if killed {
+			kills++
+		}
+	}
+
+	// This is as if the server was killed after the token had made the keys.
+	if hardware {
+		m.undoFirstStart()
+	}
+	m.start()
+	m.up()
+	return kills
 }
 
 // TestStartedTwice starts two servers in one directory, as two containers do. Only one of them runs, and its keys
