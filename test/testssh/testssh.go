@@ -51,10 +51,14 @@ func Start(tb testing.TB) *Server {
 	}
 
 	s.write("known_hosts", fmt.Sprintf("[%s]:%s %s", host, port, public))
+
+	// The default key exchange of OpenSSH 9, sntrup761, is slow, and the tests connect very often.
 	s.write("sshd_config", fmt.Sprintf(`
 ListenAddress %s
 HostKey %s
 AuthorizedKeysFile %s
+KexAlgorithms curve25519-sha256
+Ciphers aes128-gcm@openssh.com
 PidFile none
 StrictModes no
 UsePAM no
