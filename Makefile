@@ -74,12 +74,22 @@ recording: need-demo ## records the picture in README.md from a real session
 	go test -count=1 -timeout 1h -tags exhaustive -run '^TestRecording$$' ./test/e2e -args -picture=$(CURDIR)/docs/demo.svg
 
 # Many tests only wait, so more of them run at once than there are cores. The longest packages come first.
-GO_TEST := go test -vet=off -count=1 -timeout 40m -p 4 -parallel 5
-LONGEST_FIRST := ./cmd/coffer ./test/e2e ./test/chaos ./service ./upstream/... ./vault ./...
+GO_TEST := go test -vet=off -count=1 -timeout 40m -p 3 -parallel 5
+LONGEST_FIRST := ./cmd/coffer ./test/e2e ./service ./test/chaos ./upstream/... ./vault ./...
 
 .PHONY: test
 test: need-test test-tools ## backups, the S3 endpoint and the vault, with SoftHSM, MinIO and small tools
-	COFFER_TESTS=$(LIGHT_MODE) $(GO_TEST) -skip '^$(HEAVY_PATTERN)$$' $(LONGEST_FIRST)
+	@go list -test -export ./cmd/coffer >/dev/null # compiles what both parts need
+	@COFFER_TESTS=$(LIGHT_MODE) $(MAKE) --no-print-directory --keep-going --jobs=2 test-stories test-others
+
+# The stories own their process, and take as long as all other tests of cmd/coffer. So they get a second process.
+STORIES := TestStories|TestStoredStories
+
+.PHONY: test-stories test-others
+test-stories:
+	$(GO_TEST) -run '^($(STORIES))$$' ./cmd/coffer
+test-others:
+	$(GO_TEST) -skip '^($(STORIES)|$(HEAVY_PATTERN))$$' $(LONGEST_FIRST)
 
 .PHONY: test-heavy
 test-heavy: need-heavy tools ## the tests that "make test" leaves out: Chromium, Wine, PostgreSQL, systemd and AWS's clients
