@@ -119,7 +119,13 @@ func TestVisitRestoresNoSecrets(t *testing.T) {
 
 func TestVisitNeedsKey(t *testing.T) {
 	p := newVisitor(t)
-	for _, args := range [][]string{{"restore", "letter"}, {"find", "letter"}, {"history"}, {"web"}, {"mount", "dir"}} {
+	commands := [][]string{{"restore", "letter"}, {"find", "letter"}, {"history"}, {"mount", "dir"}}
+
+	// For an ordinary user, "coffer web" opens the wizard instead.
+	if os.Geteuid() == 0 {
+		commands = append(commands, []string{"web"})
+	}
+	for _, args := range commands {
 		got := p.run(exitNoBackups, args...)
 		if !strings.Contains(got, "--paper-key FILE") || !strings.Contains(got, "coffer recover") {
 			t.Errorf("coffer %s prints %s", args[0], got)
