@@ -1,0 +1,81 @@
+// Package jsonkeep reads and writes JSON objects without losing the fields that a later version of coffer has added.
+package jsonkeep
+
+import (
+	"encoding/json"
+	"maps"
+	"reflect"
+	"strings"
+)
+
+// Unknown contains the fields of a JSON object that its struct lacks. It is comparable. The zero value has no fields.
+type Unknown struct {
+	object string // valid JSON, or empty
+}
+
+type fields map[string]json.RawMessage
+
+func (f fields) unknown() Unknown {
+	if len(f) == 0 {
+		return Unknown{}
+	}
+	object, _ := json.Marshal(f) // never fails, because each value was decoded before
+	return Unknown{string(object)}
+}
+
+func (u Unknown) fields() fields {
+	all := make(fields)
+	_ = json.Unmarshal([]byte(u.object), &all) // fails only for the zero value
+	return all
+}
+
+// With returns the fields of u and other. If both have a field, the value of other counts.
+func (u Unknown) With(other Unknown) Unknown {
+	all := u.fields()
+	maps.Copy(all, other.fields())
+	return all.unknown()
+}
+
+// Unmarshal is like [json.Unmarshal], and stores the other fields of raw in unknown. T is a struct whose exported
+// fields all have a name in their tag.
+func Unmarshal[T any](raw []byte, known *T, unknown *Unknown) error {
+	if err := json.Unmarshal(raw, known); err != nil {
+		return err
+	}
+	var rest fields
+	if err := json.Unmarshal(raw, &rest); err != nil {
+		return err
+	}
+
+	for field := range reflect.TypeFor[T]().Fields() {
+		// Package json ignores the case of names.
+		tag, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+		maps.DeleteFunc(rest, func(name string, _ json.RawMessage) bool { return strings.EqualFold(name, tag) })
+	}
+	*unknown = rest.unknown()
+	return nil
+}
+
+// Marshal encodes a struct together with its unknown fields. It sorts the fields by name, so the result does not
+// depend on which of them a program knows.
+func Marshal(known any, unknown Unknown) ([]byte, error) {
+	raw, err := json.Marshal(known)
+	if err != nil {
+		return nil, err
+	}
+	all := unknown.fields()
+	if err := json.Unmarshal(raw, &all); err != nil {
+		return nil, err
+	}
+	return json.Marshal(all)
+}
+
+// Version returns the number in the field name of a JSON object, whatever its other fields contain. It returns 0 if
+// there is no such number.
+func Version(raw []byte, name string) (version int) {
+	var all fields
+	if json.Unmarshal(raw, &all) != nil || json.Unmarshal(all[name], &version) != nil {
+		return 0
+	}
+	return version
+}
