@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"coffer/internal/errhint"
+	"coffer/internal/jsonkeep"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -39,6 +40,18 @@ const (
 type Kit struct {
 	ID   []byte        `json:"id"`   // 16 random bytes
 	Keys [Heirs][]byte `json:"keys"` // the backup key, encrypted for the sheets 1 and 2, 1 and 3, 2 and 3
+
+	unknown jsonkeep.Unknown
+}
+
+func (k Kit) MarshalJSON() ([]byte, error) {
+	type known Kit
+	return jsonkeep.Marshal(known(k), k.unknown)
+}
+
+func (k *Kit) UnmarshalJSON(raw []byte) error {
+	type known Kit
+	return jsonkeep.Unmarshal(raw, (*known)(k), &k.unknown)
 }
 
 // A HeirSheet contains the values of the numbers on a sheet. The first one contains the person and a checksum. The
@@ -155,10 +168,12 @@ func (p Profile) Heirs() Method {
 	return Method{}
 }
 
-// Ways returns the methods that open the key.
+// Ways returns the methods with which this version can open the key.
 func (p Profile) Ways() []Method {
-	removedSheets := func(m Method) bool { return m.Kind == MethodHeirs && m.Kit == nil }
-	return slices.DeleteFunc(slices.Clone(p.Methods), removedSheets)
+	return slices.DeleteFunc(slices.Clone(p.Methods), func(m Method) bool {
+		hasSheets := m.Kind == MethodHeirs && m.Kit != nil
+		return m.Kind != MethodPaper && m.Kind != MethodPassword && !hasSheets
+	})
 }
 
 // SheetDate returns the date on sheets that were made at t. It is the same in all time zones.

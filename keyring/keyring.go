@@ -24,6 +24,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/flock"
 	"coffer/internal/human"
+	"coffer/internal/jsonkeep"
 	"coffer/internal/secret"
 	"coffer/seal"
 )
@@ -31,11 +32,16 @@ import (
 // keyFile is in the state folder, and contains a [State]. So each change of the keys is one atomic write.
 const keyFile = "backup.key"
 
+// stateVersion is the version of keyFile. A program keeps unknown fields, and refuses a higher version.
+const stateVersion = 1
+
 // nextLifetime is how long an unused key is offered again. An older one may have been seen meanwhile.
 const nextLifetime = 24 * time.Hour
 
 // State is what a machine knows about keys. The caller must not change the lists.
 type State struct {
+	Version int `json:"version"`
+
 	Own     paperKeys `json:"own"`            // the newest key, then older ones; empty only during the setup
 	Read    paperKeys `json:"read,omitempty"` // keys of other machines, only for reading
 	Next    paperKeys `json:"next,omitempty"` // at most one key, which is not in use yet
@@ -49,6 +55,19 @@ type State struct {
 	// Aside has the keys of abandoned recoveries. coffer never uses them, because a thief or another person may have
 	// them. It keeps them, because the paper or the password may be gone by now.
 	Aside paperKeys `json:"aside,omitempty"`
+
+	unknown jsonkeep.Unknown
+}
+
+func (s State) MarshalJSON() ([]byte, error) {
+	type known State
+	s.Version = stateVersion
+	return jsonkeep.Marshal(known(s), s.unknown)
+}
+
+func (s *State) UnmarshalJSON(raw []byte) error {
+	type known State
+	return jsonkeep.Unmarshal(raw, (*known)(s), &s.unknown)
 }
 
 // All returns the keys of this machine, and then those that are only for reading.
@@ -117,7 +136,7 @@ func (r *Ring) read() (State, error) {
 	return s, nil
 }
 
-// readState reads a key file. It refuses a file that is damaged, or that other users can read.
+// readState reads a key file. It refuses a file that is damaged or newer, or that other users can read.
 func readState(file string) (State, error) {
 	raw, err := os.ReadFile(file)
 	if err != nil {
@@ -126,6 +145,10 @@ func readState(file string) (State, error) {
 	if info, err := os.Stat(file); err == nil && secret.Exposed(info, 0o077) {
 		err := fmt.Errorf("%s: mode %v lets others read the backup key", file, info.Mode().Perm())
 		return State{}, errhint.With(err, "chmod 600 "+human.ShellWord(file))
+	}
+
+	if jsonkeep.Version(raw, "version") > stateVersion {
+		return State{}, errhint.Reword(ErrVersion, "a newer coffer has written "+file)
 	}
 
 	// The error of the decoder is not reported, because it may contain a part of a key.
@@ -170,10 +193,13 @@ func (r *Ring) change(fn func(*State) error) error {
 		return err
 	}
 	before := encode(s)
+	unknown := s.unknown
 	if err := fn(&s); err != nil {
 		return err
 	}
 
+	// fn may have replaced the whole state, but the unknown fields may contain keys.
+	s.unknown = unknown
 	changed := encode(s)
 	if bytes.Equal(before, changed) {
 		return nil

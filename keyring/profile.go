@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/internal/jsonkeep"
 	"coffer/seal"
 	"coffer/upstream"
 )
@@ -30,14 +31,39 @@ type Profile struct {
 	Created    time.Time `json:"created"`
 	Host       string    `json:"host"`    // name of the machine that created it
 	Methods    []Method  `json:"methods"` // how the owner keeps the key: one of each kind, oldest first
-	MAC        string    `json:"mac"`     // of all other fields, with a key derived from the backup key; 64 hex digits
+	MAC        string    `json:"mac"`     // of the rest of the file; 64 hex digits
+
+	unknown jsonkeep.Unknown
+	stored  []byte // the file at a target from which the profile was read; nil for any other profile
+}
+
+func (p Profile) MarshalJSON() ([]byte, error) {
+	type known Profile
+	return jsonkeep.Marshal(known(p), p.unknown)
+}
+
+func (p *Profile) UnmarshalJSON(raw []byte) error {
+	type known Profile
+	return jsonkeep.Unmarshal(raw, (*known)(p), &p.unknown)
 }
 
 // Method is one way to keep the backup key.
 type Method struct {
-	Kind  string    `json:"kind"` // "paper", "password" or "heirs"
+	Kind  string    `json:"kind"` // "paper", "password", "heirs", or a kind of a later version
 	Since time.Time `json:"since"`
 	Kit   *Kit      `json:"kit,omitempty"` // heirs: nil if the sheets were removed
+
+	unknown jsonkeep.Unknown
+}
+
+func (m Method) MarshalJSON() ([]byte, error) {
+	type known Method
+	return jsonkeep.Marshal(known(m), m.unknown)
+}
+
+func (m *Method) UnmarshalJSON(raw []byte) error {
+	type known Method
+	return jsonkeep.Unmarshal(raw, (*known)(m), &m.unknown)
 }
 
 // The kinds of Method.
@@ -57,23 +83,30 @@ func NewProfile(keys *seal.Keys, host string, now time.Time, methods ...Method) 
 	return p.signed(keys)
 }
 
-// signed returns p as the profile of the repository of keys, with sorted methods and a valid MAC. The MAC covers the
-// encoding of the profile with an empty MAC field.
+// signed returns p as the profile of the repository of keys, with sorted methods and a valid MAC.
 func (p Profile) signed(keys *seal.Keys) Profile {
 	p.Repository = keys.RepositoryID()
 	p.MAC = ""
 	p.Methods = slices.SortedFunc(slices.Values(p.Methods), Method.compare)
+	p.stored = nil
+	p.MAC = profileMAC(keys, encode(p))
+	return p
+}
 
+// profileMAC returns the MAC of a file whose field "mac" is empty.
+func profileMAC(keys *seal.Keys, file []byte) string {
 	key := keys.Derive("keyring profile v1")
 	mac := hmac.New(sha256.New, key[:])
-	mac.Write(encode(p))
-	p.MAC = hex.EncodeToString(mac.Sum(nil))
-	return p
+	mac.Write(file)
+	return hex.EncodeToString(mac.Sum(nil))
 }
 
 // compare orders methods by age. All machines get the same order, even for equal times.
 func (m Method) compare(o Method) int {
-	return cmp.Or(m.Since.Compare(o.Since), bytes.Compare(encode(m), encode(o)))
+	if order := m.Since.Compare(o.Since); order != 0 || m == o {
+		return order
+	}
+	return bytes.Compare(encode(m), encode(o))
 }
 
 // With returns p with the method m, which replaces a method of the same kind, even if the clock is wrong. The MAC of
@@ -101,8 +134,11 @@ func nowButAfter(now, old time.Time) time.Time {
 }
 
 // Merge combines two profiles of one key. For each kind of method, the newest counts. So machines need no lock, and an
-// old copy brings nothing back. The MAC of the result is not valid.
+// old copy brings nothing back. For an unknown field, the value of other counts. The MAC of the result is not valid.
 func (p Profile) Merge(other Profile) Profile {
+	p.stored = nil
+	p.unknown = p.unknown.With(other.unknown)
+
 	// The earlier creation counts. For equal times, the host decides, so that all machines get the same result.
 	otherIsFirst := cmp.Or(other.Created.Compare(p.Created), cmp.Compare(other.Host, p.Host)) < 0
 	if p.Created.IsZero() || otherIsFirst {
@@ -138,7 +174,14 @@ func (p Profile) Has(kind string) bool {
 // Describes reports whether p is an unchanged profile of key.
 func (p Profile) Describes(key seal.Key) bool { return p.signedBy(key.Keys(p.Repository)) }
 
-func (p Profile) signedBy(keys *seal.Keys) bool { return hmac.Equal(encode(p), encode(p.signed(keys))) }
+func (p Profile) signedBy(keys *seal.Keys) bool {
+	file := p.stored
+	if file == nil {
+		file = encode(p)
+	}
+	withoutMAC := bytes.Replace(file, []byte(p.MAC), nil, 1)
+	return hmac.Equal([]byte(p.MAC), []byte(profileMAC(keys, withoutMAC)))
+}
 
 // readProfiles returns both copies of the profile of a repository, also after an error. They are not verified. In a
 // lost, damaged or unreadable copy, only Repository is set.
@@ -151,10 +194,14 @@ func readProfiles(ctx context.Context, b upstream.Backend, id seal.ID) (copies [
 	return copies, firstErr
 }
 
+// maxBrackets limits the depth of a profile, because the indented encoding of a deep unknown field would be huge.
+const maxBrackets = 256
+
 // parseProfile decodes the profile of the repository id. If raw is not such a profile, only Repository is set.
 func parseProfile(raw []byte, id seal.ID) Profile {
 	var p Profile
-	if json.Unmarshal(raw, &p) != nil || p.Repository != id {
+	brackets := bytes.Count(raw, []byte("[")) + bytes.Count(raw, []byte("{"))
+	if brackets > maxBrackets || json.Unmarshal(raw, &p) != nil || p.Repository != id {
 		return Profile{Repository: id}
 	}
 
@@ -162,15 +209,17 @@ func parseProfile(raw []byte, id seal.ID) Profile {
 	if _, err := json.Marshal(p); err != nil {
 		return Profile{Repository: id}
 	}
+	p.stored = raw
 	return p
 }
 
-// equal reports whether p and other have the same encoding.
-func (p Profile) equal(other Profile) bool { return bytes.Equal(encode(p), encode(other)) }
+// sameFile reports whether two results of [parseProfile] come from the same bytes, or are both unreadable.
+func (p Profile) sameFile(other Profile) bool { return bytes.Equal(p.stored, other.stored) }
 
 // mergeSigned merges p with those copies that keys have signed.
 func (p Profile) mergeSigned(keys *seal.Keys, copies []Profile) Profile {
-	for _, c := range copies {
+	// The first copy is written first, so its unknown fields count.
+	for _, c := range slices.Backward(copies) {
 		// A thief with the key must not make the profile so large that nobody can read it.
 		if c.signedBy(keys) && len(encode(p.Merge(c))) < maxObject/2 {
 			p = p.Merge(c)
@@ -189,8 +238,8 @@ func SyncProfile(ctx context.Context, b upstream.Backend, keys *seal.Keys, p Pro
 	}
 
 	repo := Repository(b, p.Repository)
-	for i, stored := range copies {
-		if stored.equal(p) {
+	for i, c := range copies {
+		if bytes.Equal(c.stored, encode(p)) {
 			continue
 		}
 		if err := put(ctx, repo, profileNames[i], encode(p), upstream.PutOptions{Reserve: true}); err != nil {

@@ -48,12 +48,16 @@ func LoadTarget(ctx context.Context, b upstream.Backend) (seal.ID, error) {
 	}
 
 	// The version comes first, because a newer one may have fields that cannot be decoded.
+	var head struct {
+		Format  string `json:"format"`
+		Version int    `json:"version"`
+	}
+	if json.Unmarshal(raw, &head) == nil && head.Format == targetFormat && head.Version > targetVersion {
+		return seal.ID{}, ErrVersion
+	}
+
 	var f targetFile
-	decodeErr := json.Unmarshal(raw, &f)
-	switch {
-	case f.Format == targetFormat && f.Version > targetVersion:
-		return f.Target, ErrVersion
-	case decodeErr != nil, f.Target == seal.ID{}:
+	if json.Unmarshal(raw, &f) != nil || f.Target == (seal.ID{}) {
 		return f.Target, ErrNotSetUp
 	}
 	return f.Target, nil
@@ -108,7 +112,7 @@ func listProfiles(ctx context.Context, b upstream.Backend) ([]Profile, error) {
 
 		// An error does not matter, because a key needs no profile.
 		copies, _ := readProfiles(ctx, b, id)
-		all = append(all, slices.CompactFunc(copies, Profile.equal)...)
+		all = append(all, slices.CompactFunc(copies, Profile.sameFile)...)
 
 		// All names that coffer writes sort before "~".
 		last = max(last, Folder(id)+"~")

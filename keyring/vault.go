@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"coffer/internal/jsonkeep"
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
@@ -66,6 +67,18 @@ type MetadataTarget struct {
 	Region    string `json:"region,omitempty"`
 	AccessKey string `json:"access_key,omitempty"` // preferably a key that cannot delete
 	SecretKey string `json:"secret_key,omitempty"`
+
+	unknown jsonkeep.Unknown
+}
+
+func (t MetadataTarget) MarshalJSON() ([]byte, error) {
+	type known MetadataTarget
+	return jsonkeep.Marshal(known(t), t.unknown)
+}
+
+func (t *MetadataTarget) UnmarshalJSON(raw []byte) error {
+	type known MetadataTarget
+	return jsonkeep.Unmarshal(raw, (*known)(t), &t.unknown)
 }
 
 // sameLocation reports whether t and o have the same location.
@@ -77,6 +90,18 @@ func (t MetadataTarget) sameLocation(o MetadataTarget) bool {
 type Metadata struct {
 	Targets []MetadataTarget `json:"targets"`
 	Older   [][]byte         `json:"older,omitempty"` // older keys, the newest first, for disks that have no newer backups
+
+	unknown jsonkeep.Unknown
+}
+
+func (m Metadata) MarshalJSON() ([]byte, error) {
+	type known Metadata
+	return jsonkeep.Marshal(known(m), m.unknown)
+}
+
+func (m *Metadata) UnmarshalJSON(raw []byte) error {
+	type known Metadata
+	return jsonkeep.Unmarshal(raw, (*known)(m), &m.unknown)
 }
 
 // maxOlder limits the keys in the metadata, which has about 2,000 bytes.
@@ -102,10 +127,13 @@ func UpdateMetadata(
 		})
 		for _, t := range targets {
 			i := slices.IndexFunc(metadata.Targets, t.sameLocation)
-			switch {
-			case i < 0:
+			if i < 0 {
 				metadata.Targets = append(metadata.Targets, t)
-			case metadata.Targets[i] != t && replace(metadata.Targets[i]):
+				continue
+			}
+
+			t.unknown = metadata.Targets[i].unknown
+			if metadata.Targets[i] != t && replace(metadata.Targets[i]) {
 				metadata.Targets[i] = t
 			}
 		}

@@ -29,3 +29,17 @@ func TestMetadata(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestMetadataKeepsUnknown(t *testing.T) {
+	c := testvault.New(t, 1).Laptops[0]
+	must(t, c.UpdateMetadata(t.Context(), func([]byte) ([]byte, error) {
+		return []byte(`{"later": 1, "targets": [{"name": "old", "disk": "1234", "token": 2}]}`), nil
+	}))
+
+	always := func(MetadataTarget) bool { return true }
+	must(t, UpdateMetadata(t.Context(), c, nil, []MetadataTarget{{Name: "renamed", Disk: "1234"}}, always))
+	must(t, c.UpdateMetadata(t.Context(), func(metadata []byte) ([]byte, error) {
+		wantJSON(t, metadata, `"later":1`, `"token":2`, "renamed")
+		return metadata, nil
+	}))
+}
