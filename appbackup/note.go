@@ -3,11 +3,11 @@ package appbackup
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 
+	"coffer/internal/jsonkeep"
 	"coffer/seal"
 )
 
@@ -18,6 +18,8 @@ const noteVersion = 1
 type note struct {
 	Version int     `json:"coffer"`
 	Entries []entry `json:"backups"`
+
+	unknown jsonkeep.Unknown
 }
 
 // entry describes one repository.
@@ -26,6 +28,18 @@ type entry struct {
 	Claim      claim    `json:"claim"`           // of the owner
 	Newest     position `json:"newest,omitzero"` // the newest complete backup
 	Card       string   `json:"card,omitempty"`  // its code is masked with the object halfName
+
+	unknown jsonkeep.Unknown
+}
+
+func (e entry) MarshalJSON() ([]byte, error) {
+	type known entry
+	return jsonkeep.Marshal(known(e), e.unknown)
+}
+
+func (e *entry) UnmarshalJSON(raw []byte) error {
+	type known entry
+	return jsonkeep.Unmarshal(raw, (*known)(e), &e.unknown)
 }
 
 // entryOf returns the entry of a repository, or the zero value.
@@ -41,8 +55,8 @@ func (n note) entryOf(repository seal.ID) entry {
 func (n note) has(repository seal.ID) bool { return n.entryOf(repository).Claim != "" }
 
 func (n note) without(repository seal.ID) note {
-	others := slices.DeleteFunc(slices.Clone(n.Entries), func(e entry) bool { return e.Repository == repository })
-	return note{Entries: others}
+	n.Entries = slices.DeleteFunc(slices.Clone(n.Entries), func(e entry) bool { return e.Repository == repository })
+	return n
 }
 
 // accountError gives an error of the Account a code.
@@ -67,11 +81,12 @@ func (c *call) loadNote(ctx context.Context) (note, error) {
 		return note{}, nil
 	}
 
-	var n note
-	err = json.Unmarshal([]byte(text), &n)
-	if n.Version > noteVersion {
+	if jsonkeep.Version([]byte(text), "coffer") > noteVersion {
 		return note{}, errors.New("a newer version of the app has written the note in the account")
 	}
+
+	var n note
+	err = jsonkeep.Unmarshal([]byte(text), &n, &n.unknown)
 	invalid := func(e entry) bool { return !e.Claim.valid() }
 	if err != nil || n.Version != noteVersion || slices.ContainsFunc(n.Entries, invalid) {
 		return note{}, fmt.Errorf("%w: Account.Load has returned a text that is no note", ErrInput)
@@ -85,9 +100,9 @@ func (c *call) saveNote(ctx context.Context, n note) error {
 	}
 
 	var text []byte
-	if len(n.Entries) > 0 {
+	if len(n.Entries) > 0 || n.unknown != (jsonkeep.Unknown{}) {
 		n.Version = noteVersion
-		encoded, err := json.Marshal(n)
+		encoded, err := jsonkeep.Marshal(n, n.unknown)
 		if err != nil {
 			return fmt.Errorf("encoding the note: %w", err)
 		}
@@ -150,6 +165,7 @@ func (c *call) saveEntry(ctx context.Context, n note, newest position) error {
 		Claim:      c.Claim,
 		Newest:     cmp.Or(newest, old.Newest),
 		Card:       cmp.Or(c.Card, old.Card),
+		unknown:    old.unknown,
 	}
 	if updated == old {
 		return nil

@@ -15,6 +15,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
+	"coffer/keyring"
 )
 
 // RestoreOptions choose what [Backup.Restore] restores. The zero value is the newest complete backup, without any loss.
@@ -38,6 +39,10 @@ type RestoreOptions struct {
 // the old phone has made a backup during the download. The next call restores that backup.
 func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 	return b.do(ctx, Restoring, func(c *call, ctx context.Context) error {
+		// A restore writes a claim, so it must refuse a newer target.
+		if _, err := keyring.LoadTarget(ctx, c.backend); err != nil && !errors.Is(err, keyring.ErrNotSetUp) {
+			return err
+		}
 		if err := c.openRepo(); err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package appbackup
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,6 +13,7 @@ import (
 	"coffer/backup"
 	"coffer/internal/durable"
 	"coffer/internal/flock"
+	"coffer/internal/jsonkeep"
 	"coffer/keyring"
 	"coffer/seal"
 )
@@ -51,6 +51,8 @@ type state struct {
 	Maintained   time.Time `json:"maintained,omitzero"`    // when the upkeep of the drive has last finished
 	VaultChecked time.Time `json:"vault_checked,omitzero"` // when the password has last worked
 	CheckFrom    uint32    `json:"check_from,omitzero"`    // where the next check begins to read
+
+	unknown jsonkeep.Unknown
 }
 
 func (b *Backup) path(name string) string { return filepath.Join(b.dir, name) }
@@ -64,14 +66,15 @@ func (b *Backup) loadState() (state, error) {
 		return state{}, fmt.Errorf("reading the state: %w", err)
 	}
 
+	plain, err := b.device.Open(stateFile, sealed)
+	if jsonkeep.Version(plain, "version") > stateVersion {
+		return state{}, fmt.Errorf("a newer version of the app has written %s", b.path(stateFile))
+	}
+
 	// The decoder's error may contain a part of the key.
 	var s state
-	plain, err := b.device.Open(stateFile, sealed)
-	if err != nil || json.Unmarshal(plain, &s) != nil {
+	if err != nil || jsonkeep.Unmarshal(plain, &s, &s.unknown) != nil || s.Version != stateVersion {
 		return state{}, fmt.Errorf("%s is damaged; turn the backup off, and unlock it again", b.path(stateFile))
-	}
-	if s.Version != stateVersion {
-		return state{}, fmt.Errorf("a newer version of the app has written %s", b.path(stateFile))
 	}
 	return s, nil
 }
@@ -148,7 +151,7 @@ func (b *Backup) do(ctx context.Context, wanted State, work func(*call, context.
 
 func (c *call) save() error {
 	c.Version = stateVersion
-	plain, err := json.Marshal(c.state)
+	plain, err := jsonkeep.Marshal(c.state, c.unknown)
 	if err != nil {
 		return fmt.Errorf("encoding the state: %w", err)
 	}
@@ -168,7 +171,7 @@ func (c *call) resetState(key seal.Key) error {
 
 	raw := key.Bytes()
 	c.key = key
-	c.state = state{State: Off, Key: raw[:]}
+	c.state = state{State: Off, Key: raw[:], unknown: c.unknown}
 	return durable.MkdirAll(c.dir, 0o700)
 }
 
