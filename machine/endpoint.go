@@ -18,6 +18,7 @@ import (
 
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
+	"coffer/internal/jsonkeep"
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
@@ -289,12 +290,11 @@ func (c *claims) get(ctx context.Context) error {
 		return err
 	}
 
-	// The other fields of a newer claim may have other types, so its format counts before the error.
-	err = json.Unmarshal(plain, &c.stored)
-	if c.stored.Format > claimFormat {
+	// The other fields of a newer claim may have other types, so its format comes first.
+	if jsonkeep.Version(plain, "format") > claimFormat {
 		return errhint.Reword(keyring.ErrVersion, "the objects of the S3 endpoint need a newer coffer")
 	}
-	return err
+	return json.Unmarshal(plain, &c.stored)
 }
 
 // take makes next the newest claim. Its number is at least that of next. take saves it here first, so that this machine

@@ -121,7 +121,7 @@ func newTestTarget(t *testing.T) *Target {
 func TestNewerClaim(t *testing.T) {
 	target := newTestTarget(t)
 	c := target.claimsOf(target.keysOf(target.newestRepository()))
-	sealed := c.keys.Seal(c.name, []byte(`{"number": "of another type", "format": 2}`))
+	sealed := c.keys.Seal(c.name, []byte(`{"number": "of another type", "from": "of another form", "format": 2}`))
 	_, err := target.backend.Put(t.Context(), c.name, bytes.NewReader(sealed), -1, upstream.PutOptions{})
 	testfiles.Must(t, err)
 

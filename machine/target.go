@@ -210,8 +210,8 @@ func (t *Target) config(keys *seal.Keys) backup.Config {
 // ErrOtherTarget means that a different target is now at the address of a target.
 var ErrOtherTarget = upstream.ErrOtherTarget
 
-// verify returns [ErrOtherTarget] if b is not this target, for example because another disk is mounted at its path. The
-// backend calls it by itself, so no caller can write to the wrong disk.
+// verify returns [ErrOtherTarget] if b is not this target, for example because another disk is mounted at its path. It
+// returns [keyring.ErrVersion] if b has a newer format. The backend calls it by itself, so no writer can forget it.
 //
 // Two sources can tell the id of b: the public file coffer.json, and a repository that a key of this machine opens.
 func (t *Target) verify(ctx context.Context, b upstream.Backend) error {
@@ -225,7 +225,7 @@ func (t *Target) verify(ctx context.Context, b upstream.Backend) error {
 	switch {
 	case fileErr == nil && inFile == expected:
 		return nil
-	case errors.Is(fileErr, upstream.ErrUnavailable), ctx.Err() != nil:
+	case errors.Is(fileErr, upstream.ErrUnavailable), errors.Is(fileErr, keyring.ErrVersion), ctx.Err() != nil:
 		return fileErr
 	}
 
@@ -278,6 +278,8 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.ID, error) {
 	switch {
 	case errors.Is(err, ErrOtherTarget):
 		err = ErrOtherTarget
+	case errors.Is(err, keyring.ErrVersion):
+		err = keyring.ErrVersion
 	case err == nil, errors.Is(err, keyring.ErrNotSetUp):
 		// coffer.json has another id, or is missing or damaged. The repositories may still prove the id.
 		err = t.verify(ctx, t.backend)
