@@ -433,6 +433,7 @@ func (a *app) recoverContainer(
 		return err
 	}
 
+	a.noteUnknownSettings(s.UnknownSettings)
 	for _, gap := range s.gaps() {
 		if gap.Kind == "replaced key" {
 			return hint(errors.New(gap.Text), "Put the new paper key into "+paperKeyVariable+".")

@@ -125,6 +125,7 @@ func (a *app) beginVisit(ctx context.Context, f *recoverFlags) (m *machine.Machi
 			return errors.Join(err, os.RemoveAll(dir))
 		}
 
+		a.noteUnknownSettings(s.UnknownSettings)
 		m.Visit.Gaps = s.gaps()
 		m.Visit.Flags = f.commandLine()
 		return nil

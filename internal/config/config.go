@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
@@ -79,9 +80,27 @@ func LoadUser(file string) (*User, error) {
 	return d.complete(*u)
 }
 
-// ParseUser parses the text of a settings file from a backup, without defaults and checks.
+// ParseUser parses the text of a settings file, without defaults and checks.
 func ParseUser(text string) (*User, error) {
 	return (&document{file: "saved settings", text: strings.TrimPrefix(text, byteOrderMark)}).decode()
+}
+
+// ParseSaved is like [ParseUser], for a text that a later version may have written. It skips unknown settings, and
+// returns their names.
+func ParseSaved(text string) (u *User, unknown []string, err error) {
+	u = new(User)
+	err = toml.NewDecoder(strings.NewReader(strings.TrimPrefix(text, byteOrderMark))).DisallowUnknownFields().Decode(u)
+	skipped, onlyUnknown := errors.AsType[*toml.StrictMissingError](err)
+	if !onlyUnknown {
+		u, err = ParseUser(text)
+		return u, nil, err
+	}
+
+	for _, e := range skipped.Errors {
+		unknown = append(unknown, strings.Join(e.Key(), "."))
+	}
+	slices.Sort(unknown)
+	return u, slices.Compact(unknown), nil
 }
 
 // Completed returns a copy of u with all defaults, and checks all values. Relative paths start at dir.

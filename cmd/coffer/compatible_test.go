@@ -1,0 +1,86 @@
+package main
+
+import (
+	"encoding/json"
+	"errors"
+	"strings"
+	"testing"
+
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/test/backendtest"
+	"coffer/test/testfiles"
+	"coffer/upstream"
+	"coffer/upstream/folder"
+)
+
+func TestNewerTargetIsNotChanged(t *testing.T) {
+	p := ready(t)
+	p.saves("january")
+	_, _, err := p.open().Targets()[0].Endpoint("here").Epoch(t.Context())
+	p.check(err)
+
+	b, err := folder.Open(p.path("target"))
+	p.check(err)
+	newer := `{"target": "of another form", "format": "coffer target", "version": 2}`
+	backendtest.Put(t, b, keyring.TargetName, []byte(newer), upstream.PutOptions{})
+	p.check(b.Close())
+	before := testfiles.Describe(t, p.path("target"))
+
+	p.write("letter", "june")
+	for _, command := range []string{"backup", "forget --now", "check --repair --give-up"} {
+		p.says("Install a newer coffer", exitFailed, strings.Fields(command)...)
+	}
+	if _, _, err := p.open().Targets()[0].Endpoint("here").Epoch(t.Context()); !errors.Is(err, keyring.ErrVersion) {
+		t.Errorf("the S3 endpoint gets %v", err)
+	}
+	testfiles.Same(t, testfiles.Describe(t, p.path("target")), before)
+}
+
+// addsSavedSettings appends text to the settings in the last backup.
+func (p *person) addsSavedSettings(text string) {
+	repo, last := p.lastBackup("target")
+	var saved machine.SavedSettings
+	p.check(json.Unmarshal(last.Settings, &saved))
+	saved.Settings += text
+
+	publisher, err := repo.Begin(p.t.Context())
+	p.check(err)
+	changed := *last
+	changed.Settings, err = json.Marshal(saved)
+	p.check(err)
+	p.check(publisher.Replace(p.t.Context(), last, &changed))
+}
+
+func TestRecoverSkipsUnknownSettings(t *testing.T) {
+	old := ready(t)
+	old.saves("january")
+	old.addsSavedSettings("\n[later]\nx = 1\n[log]\ncolour = true\nlevel = 'warn'\n")
+	flags := []string{"--target", old.path("target"), "--paper-key", old.home + ".key"}
+
+	visitor := newVisitor(t)
+	visitor.says("the setting log.colour.", exitOK, append(flags, "restore", visitor.path("letter"))...)
+	visitor.hasFile("letter", "january")
+
+	p := newPerson(t)
+	const warning = "! This coffer does not know the setting later. It was left out."
+	p.says(warning, exitOK, append(flags, "recover", "--yes")...)
+	p.hasFile("letter", "january")
+	if level := p.settings().Log.Level; level != "warn" {
+		t.Errorf("the level of the log is %q", level)
+	}
+}
+
+func TestUnknownKindsAreGaps(t *testing.T) {
+	old := ready(t)
+	old.saves("january")
+	old.addsSavedSettings("\n[[folder]]\nvm = 'mail'\n[[target]]\nname = 'dav'\nurl = 'dav://nas/backup'\n")
+
+	p := newPerson(t)
+	out := p.run(exitIncomplete, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key")
+	if !strings.Contains(out, "kind of folder 2") || !strings.Contains(out, `kind of the target "dav"`) {
+		t.Errorf("recover says: %s", out)
+	}
+	p.hasFile("letter", "january")
+	p.run(exitOK, "backup")
+}
