@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"io/fs"
 	"maps"
 	"regexp"
 	"slices"
@@ -20,56 +21,82 @@ import (
 type files struct {
 	upstream.Backend // nil: reading backups needs no other methods
 
+	form   layout.Form
 	byName map[string]blob
 	names  []string // sorted
 }
 
 // inRepository matches the path of a file of a repository. The parts are the folder of the target, and the name of the
 // object, which needs no decoding.
-var inRepository = regexp.MustCompile(`^(.*/|)(repo/[0-9a-f]{32}/.*)=$`)
+var inRepository = regexp.MustCompile(`^(.*/|)(repo/[0-9a-f]{32}/.*?)=?$`)
 
 // targetsIn returns the targets in a list of Files, the uppermost first. So the user may choose a disk or a folder on
 // it.
 func targetsIn(list js.Value) (all []*files) {
-	found := make(map[string]map[string]blob)
+	byPath := make(map[string]blob)
 	for i := range list.Length() {
 		f := list.Index(i)
-		match := inRepository.FindStringSubmatch(f.Get("webkitRelativePath").String())
+		byPath[f.Get("webkitRelativePath").String()] = blob{f}
+	}
+
+	found := make(map[string]*files)
+	for path, file := range byPath {
+		match := inRepository.FindStringSubmatch(path)
 		if match == nil {
 			continue
 		}
 		top, name := match[1], match[2]
 
-		// Skip names that would need decoding.
-		if layout.Path(name) != name+"=" {
+		// Skip files that are no objects, and names that would need decoding.
+		form := formOf(byPath, top)
+		if top+form.Path(name) != path {
 			continue
 		}
 
 		if found[top] == nil {
-			found[top] = make(map[string]blob)
+			found[top] = &files{form: form, byName: make(map[string]blob)}
 		}
-		found[top][name] = blob{f}
+		found[top].byName[name] = file
 	}
 
 	byDepth := func(a, b string) int { return strings.Count(a, "/") - strings.Count(b, "/") }
 	for _, top := range slices.SortedFunc(maps.Keys(found), byDepth) {
-		all = append(all, &files{byName: found[top], names: slices.Sorted(maps.Keys(found[top]))})
+		target := found[top]
+		target.names = slices.Sorted(maps.Keys(target.byName))
+		all = append(all, target)
 	}
 	return all
 }
 
+// formOf returns the form of the target in the folder top.
+func formOf(byPath map[string]blob, top string) layout.Form {
+	return layout.Detect(func(path string) error {
+		if _, exists := byPath[top+path]; !exists {
+			return fs.ErrNotExist
+		}
+		return nil
+	})
+}
+
 func (f *files) Head(_ context.Context, name string) (upstream.Info, error) {
+	return f.describe(name, layout.Strict)
+}
+
+func (f *files) describe(name string, how layout.Describer) (upstream.Info, error) {
 	b, ok := f.byName[name]
 	if !ok {
 		return upstream.Info{}, upstream.ErrNotExist
 	}
-	info, err := layout.ReadTail(b, b.size())
+	info, err := how(f.form, b, b.size())
 	info.Name = name
 	return info, err
 }
 
 func (f *files) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	info, err := f.Head(ctx, name)
+	if layout.Salvageable(name, err) {
+		info, err = f.describe(name, layout.WithoutTail)
+	}
 	if err != nil {
 		return nil, info, err
 	}
@@ -82,7 +109,7 @@ func (f *files) Get(ctx context.Context, name string, off, n int64) (io.ReadClos
 func (f *files) List(_ context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	for _, name := range f.names {
 		if strings.HasPrefix(name, prefix) && name > after {
-			if err := fn(upstream.Info{Name: name, Size: max(0, f.byName[name].size()-layout.TailSize)}); err != nil {
+			if err := fn(upstream.Info{Name: name, Size: f.form.Size(f.byName[name].size())}); err != nil {
 				return err
 			}
 		}

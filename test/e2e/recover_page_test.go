@@ -178,10 +178,24 @@ func TestRecoverPage(t *testing.T) {
 	saved("docs, part 2.zip", `python3 -m zipfile -e *2.zip .; rm docs/Recipes/_img*; diff -r -x '<img*' -x Wedding.mp4 -x damaged.pdf docs ../docs; test -z "$(find . -name 'damaged*')"`)
 
 	// The paper key works, too. The user may also choose a folder above the backups.
-	do(chromedp.Navigate("about:blank"), chromedp.Navigate("file://"+m.Path("PHOTOS", pageOnDisk)), chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{m.Home}))
-	wait(fmt.Sprintf("!step2.hidden && (other.open = true) && (paper.value = %q)", m.Sh("cat paper.key")))
-	press("Open", "")
+	openWithPaperKey := func(folder string) {
+		do(chromedp.Navigate("about:blank"), chromedp.Navigate("file://"+m.Path("PHOTOS", pageOnDisk)))
+		do(chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{folder}))
+		wait(fmt.Sprintf("!step2.hidden && (other.open = true) && (paper.value = %q)", m.Sh("cat paper.key")))
+		press("Open", "")
+	}
+	openWithPaperKey(m.Home)
 	sees("SIM card: 1948")
+
+	// The page also reads files with damaged tails, and a downloaded bucket.
+	m.Sh(`mkdir tails download; cp -r PHOTOS/repo PHOTOS/coffer.json= tails; cp -r tails/* download
+		for f in $(find tails download -name '*='); do truncate -s -40 $f; done
+		for f in $(find tails -name '*='); do truncate -s +40 $f; done
+		for f in $(find download -name '*='); do mv $f ${f%=}; done`)
+	for _, folder := range []string{"tails", "download"} {
+		openWithPaperKey(m.Path(folder))
+		wait(`document.body.innerText.includes("SIM card: 1948")`)
+	}
 
 	// Even a script that tries cannot reach the network.
 	if n := requests.Load(); n > 0 {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"coffer/upstream"
+	"coffer/upstream/layout"
 )
 
 // TestMain runs the test binary as the writer that is killed.
@@ -117,7 +118,7 @@ func checkCrash(t *testing.T, dir string, last map[string]int) {
 		t.Error("the writer was killed before it wrote anything")
 	}
 	for name, round := range last {
-		file, info, err := f.open(t.Context(), name)
+		file, info, err := f.open(t.Context(), name, layout.Strict)
 		if errors.Is(err, upstream.ErrNotExist) && name == "sub/dir/put" {
 			continue // the writer may have deleted it before it was killed
 		}

@@ -36,6 +36,7 @@ const (
 type Backend struct {
 	dir   string
 	root  *os.Root
+	form  layout.Form
 	tmp   *os.File // .coffer/tmp
 	locks locks
 	dirs  dirs
@@ -118,11 +119,19 @@ func open(dir string, m mode) (*Backend, error) {
 // is a copy without hidden files, prepare creates the folders of a backend and then the marker. It also removes what
 // interrupted writers left behind.
 func (f *Backend) prepare(m mode) error {
+	f.form = layout.Detect(func(path string) error {
+		_, err := f.root.Stat(path)
+		return err
+	})
+	if f.form == layout.Download && m == creating {
+		return layout.ErrDownload
+	}
+
 	isNew, err := f.checkMarker(m)
 	if err != nil {
 		return err
 	}
-	if m == reading {
+	if m == reading || f.form == layout.Download {
 		return nil
 	}
 
@@ -248,6 +257,9 @@ func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, f
 	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
 		return upstream.Info{}, err
 	}
+	if err := f.form.CheckWritable(); err != nil {
+		return upstream.Info{}, err
+	}
 
 	sweepIsDue := time.Now().Unix()-f.swept.Load() > int64(tmpAge/time.Second)
 	if sweepIsDue {
@@ -275,7 +287,10 @@ func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, f
 }
 
 func (f *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
-	file, info, err := f.open(ctx, name)
+	file, info, err := f.open(ctx, name, layout.Strict)
+	if layout.Salvageable(name, err) {
+		file, info, err = f.open(ctx, name, layout.WithoutTail)
+	}
 	if err != nil {
 		return nil, upstream.Info{}, fmt.Errorf("getting %q: %w", name, err)
 	}
@@ -284,7 +299,7 @@ func (f *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCl
 }
 
 func (f *Backend) Head(ctx context.Context, name string) (upstream.Info, error) {
-	file, info, err := f.open(ctx, name)
+	file, info, err := f.open(ctx, name, layout.Strict)
 	if err != nil {
 		return upstream.Info{}, fmt.Errorf("describing %q: %w", name, err)
 	}
@@ -294,7 +309,7 @@ func (f *Backend) Head(ctx context.Context, name string) (upstream.Info, error) 
 func (f *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	// fnErr keeps an error of fn, which List must return unchanged.
 	var fnErr error
-	err := layout.List(ctx, prefix, after, 1, f.readDir, func(i upstream.Info) error {
+	err := f.form.List(ctx, prefix, after, 1, f.readDir, func(i upstream.Info) error {
 		fnErr = fn(i)
 		return fnErr
 	})
@@ -326,7 +341,7 @@ func (f *Backend) entries(dir string) ([]fs.DirEntry, error) {
 
 func (f *Backend) Delete(ctx context.Context, name string) (err error) {
 	defer explain(&err, "deleting %q", name)
-	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
+	if err := errors.Join(f.form.CheckWritable(), upstream.CheckName(name), ctx.Err()); err != nil {
 		return err
 	}
 
@@ -340,7 +355,7 @@ func (f *Backend) Delete(ctx context.Context, name string) (err error) {
 func (f *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptions) (_ upstream.Info, err error) {
 	defer upstream.Describe(&err, "copying %q to %q", src, dst)
 
-	file, info, err := f.open(ctx, src)
+	file, info, err := f.open(ctx, src, layout.Strict)
 	if err != nil {
 		return upstream.Info{}, err
 	}
@@ -354,12 +369,12 @@ func (f *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 }
 
 // open opens the file of an object. The caller closes it.
-func (f *Backend) open(ctx context.Context, name string) (*os.File, upstream.Info, error) {
+func (f *Backend) open(ctx context.Context, name string, how layout.Describer) (*os.File, upstream.Info, error) {
 	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
 		return nil, upstream.Info{}, err
 	}
 
-	file, info, err := f.openPath(layout.Path(name))
+	file, info, err := f.openPath(f.form.Path(name), how)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(f.checkMounted(), upstream.ErrNotExist)
 	}
@@ -372,7 +387,7 @@ func (f *Backend) open(ctx context.Context, name string) (*os.File, upstream.Inf
 }
 
 // openPath opens the file of an object. If the error is [upstream.ErrDamaged], Info contains the size of the file.
-func (f *Backend) openPath(p string) (*os.File, upstream.Info, error) {
+func (f *Backend) openPath(p string, how layout.Describer) (*os.File, upstream.Info, error) {
 	// A link or a FIFO that somebody else has put there must not block the reader.
 	file, err := f.root.OpenFile(p, os.O_RDONLY|noFollow, 0)
 
@@ -385,7 +400,7 @@ func (f *Backend) openPath(p string) (*os.File, upstream.Info, error) {
 		return nil, upstream.Info{}, err
 	}
 
-	info, err := describe(file)
+	info, err := f.describe(file, how)
 	if err != nil {
 		_ = file.Close() // only read
 		return nil, info, fmt.Errorf("file %s: %w", path.Join(f.dir, p), err)
@@ -394,7 +409,7 @@ func (f *Backend) openPath(p string) (*os.File, upstream.Info, error) {
 }
 
 // describe returns the Info of the object in file, without its name.
-func describe(file *os.File) (upstream.Info, error) {
+func (f *Backend) describe(file *os.File, how layout.Describer) (upstream.Info, error) {
 	stat, err := file.Stat()
 	if err != nil {
 		return upstream.Info{}, err
@@ -403,7 +418,7 @@ func describe(file *os.File) (upstream.Info, error) {
 		return upstream.Info{Size: stat.Size()}, fmt.Errorf("not a regular file: %w", upstream.ErrDamaged)
 	}
 
-	info, err := layout.ReadTail(file, stat.Size())
+	info, err := how(f.form, file, stat.Size())
 	info.ModTime = stat.ModTime()
 	return info, err
 }
@@ -411,10 +426,10 @@ func describe(file *os.File) (upstream.Info, error) {
 // checkMounted returns [upstream.ErrUnavailable] if the folder has disappeared, for example because its disk was
 // unplugged. Objects whose files are missing may then still exist on the disk.
 func (f *Backend) checkMounted() error {
-	// A copy without hidden files has no marker, but still has the profile.
+	// A copy without hidden files has no marker, but still has coffer.json.
 	_, err := f.root.Stat(layout.Marker)
 	if errors.Is(err, fs.ErrNotExist) {
-		_, err = f.root.Stat(layout.Profile)
+		_, err = f.root.Stat(f.form.TargetFile())
 	}
 	if err != nil {
 		return fmt.Errorf("folder %s is gone: %w", f.dir, upstream.ErrUnavailable)

@@ -76,3 +76,9 @@ func TestListReadsNoFile(t *testing.T) {
 		t.Errorf("%d objects, %d reads, %v", count, n, err)
 	}
 }
+
+func TestLayout(t *testing.T) {
+	backendtest.RunLayout(t, func(dir string) backendtest.FolderBackend {
+		return folder.NewLater(func() (string, error) { return dir, nil })
+	})
+}

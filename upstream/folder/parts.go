@@ -94,7 +94,7 @@ func (f *Backend) readUpload(id string) (upstream.Upload, map[string]string, err
 		return upstream.Upload{}, nil, fmt.Errorf("upload %.40q: %w", id, upstream.ErrNotExist)
 	}
 
-	file, info, err := f.openPath(partsDir(id) + "/upload")
+	file, info, err := f.openPath(partsDir(id)+"/upload", layout.Strict)
 	if errors.Is(err, fs.ErrNotExist) {
 		return upstream.Upload{}, nil, fmt.Errorf("upload %s: %w", id, cmp.Or(f.checkMounted(), upstream.ErrNotExist))
 	}
@@ -186,7 +186,7 @@ func (f *Backend) copyPart(ctx context.Context, w io.Writer, id string, p upstre
 
 // openPart opens the file of a part, if it has the ETag of p. The caller closes it.
 func (f *Backend) openPart(id string, p upstream.Part) (*os.File, upstream.Info, error) {
-	file, info, err := f.openPath(partsDir(id) + "/" + partFile(p.Number))
+	file, info, err := f.openPath(partsDir(id)+"/"+partFile(p.Number), layout.Strict)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, info, fmt.Errorf("part %d was not uploaded", p.Number)
 	}

@@ -12,14 +12,10 @@ import (
 // Files of the layout itself.
 const (
 	Own     = ".coffer"           // folder of everything that is not an object
-	Marker  = Own + "/layout"     // if it and Profile are missing, the disk is not mounted
+	Marker  = Own + "/layout"     // if it and coffer.json are missing, the disk is not mounted
 	Tmp     = Own + "/tmp"        // files that are being written
 	Reserve = Own + "/reserve"    // space that is freed when the backend is full
 	Version = "coffer folder 1\n" // content of Marker
-
-	// Profile is the file of the object coffer.json. If only Marker is missing, the folder is a copy without the hidden
-	// files. Then the backend creates them again.
-	Profile = "coffer.json="
 )
 
 const (

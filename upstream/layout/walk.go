@@ -16,8 +16,10 @@ import (
 //
 // read returns the entries of a folder, whose path ends in "/". If the folder does not exist, it returns nothing. To
 // hide the latency of a network, List reads several folders at once, at most ahead.
-func List(ctx context.Context, prefix, after string, ahead int, read ReadDir, fn func(upstream.Info) error) error {
-	w := walker{ctx: ctx, prefix: prefix, after: after, slots: make(chan struct{}, ahead), read: read, fn: fn}
+func (f Form) List(
+	ctx context.Context, prefix, after string, ahead int, read ReadDir, fn func(upstream.Info) error,
+) error {
+	w := walker{form: f, ctx: ctx, prefix: prefix, after: after, slots: make(chan struct{}, ahead), read: read, fn: fn}
 	base := prefix[:strings.LastIndexByte(prefix, '/')+1]
 	return w.walk(w.start(Dir(prefix), base))
 }
@@ -27,6 +29,7 @@ type ReadDir func(dir string) ([]fs.DirEntry, error)
 
 // walker is the state of one call of List.
 type walker struct {
+	form          Form
 	ctx           context.Context
 	prefix, after string
 	slots         chan struct{} // limits concurrent calls of read
@@ -117,7 +120,7 @@ func (w *walker) report(name string, e fs.DirEntry) error {
 	}
 
 	w.after = name
-	return w.fn(upstream.Info{Name: name, Size: max(file.Size()-TailSize, 0), ModTime: file.ModTime()})
+	return w.fn(upstream.Info{Name: name, Size: w.form.Size(file.Size()), ModTime: file.ModTime()})
 }
 
 // matching returns the entries of f that can lead to a requested name, in the order of
@@ -125,7 +128,12 @@ func (w *walker) report(name string, e fs.DirEntry) error {
 func (w *walker) matching(f *folder) []entry {
 	var entries []entry
 	for _, file := range f.entries {
-		piece, ok := decodePiece(file.Name(), file.IsDir())
+		name := file.Name()
+		if w.form == Download && !file.IsDir() {
+			name += string(objectMark)
+		}
+
+		piece, ok := decodePiece(name, file.IsDir())
 		if ok && w.wants(f.base+piece, file) {
 			entries = append(entries, entry{piece, file})
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/pkg/sftp"
 
 	"coffer/upstream"
+	"coffer/upstream/layout"
 )
 
 // session is one connection to the server.
@@ -21,6 +22,7 @@ type session struct {
 	*sftp.Client
 	close func() error // closes Client and conn, once
 	done  chan struct{}
+	form  layout.Form
 	piece atomic.Int64 // bytes that a file sends at once
 }
 
@@ -51,6 +53,13 @@ func (b *Backend) connect(ctx context.Context) (*session, error) {
 	}
 	s, err := newSession(ctx, conn, b.config.Drive)
 	if err != nil {
+		return nil, err
+	}
+
+	s.form = layout.Detect(func(path string) error { return s.stat(ctx, b.path(path)) })
+	if err := ctx.Err(); err != nil {
+		// The form may be wrong, so no other caller must get this session.
+		_ = s.close()
 		return nil, err
 	}
 	b.session = s

@@ -83,7 +83,7 @@ func (b *Backend) Create(ctx context.Context) error {
 		err := b.checkMounted(ctx, s)
 		markerIsMissing := errors.Is(err, upstream.ErrUnavailable) && !errors.Is(err, errConnection)
 		if !markerIsMissing {
-			return err
+			return cmp.Or(err, s.form.CheckWritable())
 		}
 		return b.writeMarker(ctx, s)
 	})
@@ -121,6 +121,10 @@ const keepFile = "folder"
 
 // createFolders creates folders, with a keepFile in each.
 func (b *Backend) createFolders(ctx context.Context, s *session, names []string) error {
+	if err := s.form.CheckWritable(); err != nil {
+		return err
+	}
+
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(listers)
 
@@ -168,7 +172,7 @@ func (b *Backend) checkMounted(ctx context.Context, s *session) error {
 		return err
 	}
 
-	err = s.stat(ctx, b.path(layout.Profile))
+	err = s.stat(ctx, b.path(s.form.TargetFile()))
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("folder %s is not mounted, or was never set up: %w", b.config.Path, upstream.ErrUnavailable)
 	}
@@ -177,7 +181,7 @@ func (b *Backend) checkMounted(ctx context.Context, s *session) error {
 	}
 
 	// The folder is a copy. It can be read even if the marker cannot be written.
-	if !b.config.ReadOnly {
+	if !b.config.ReadOnly && s.form == layout.Native {
 		_ = b.writeMarker(ctx, s)
 	}
 	return nil
@@ -220,6 +224,9 @@ func (b *Backend) Put(
 	info, err := b.config.Retry.Put(ctx, b, name, body, func() (upstream.Info, error) {
 		s, err := b.connect(ctx)
 		if err != nil {
+			return upstream.Info{}, err
+		}
+		if err := s.form.CheckWritable(); err != nil {
 			return upstream.Info{}, err
 		}
 
@@ -373,6 +380,9 @@ func (b *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCl
 			return nil, upstream.Info{}, err
 		}
 		f, info, err := b.open(ctx, s, name)
+		if layout.Salvageable(name, err) {
+			f, info, err = b.openOnce(ctx, s, name, layout.WithoutTail)
+		}
 		if err != nil {
 			return nil, info, err
 		}
@@ -429,14 +439,16 @@ func (b *Backend) open(ctx context.Context, s *session, name string) (f *reader,
 	}
 
 	err = b.confirmFailure(ctx, func() error {
-		f, info, err = b.openOnce(ctx, s, name)
+		f, info, err = b.openOnce(ctx, s, name, layout.Strict)
 		return err
 	})
 	return f, info, err
 }
 
-func (b *Backend) openOnce(ctx context.Context, s *session, name string) (*reader, upstream.Info, error) {
-	f, err := s.open(ctx, b.path(layout.Path(name)))
+func (b *Backend) openOnce(
+	ctx context.Context, s *session, name string, how layout.Describer,
+) (*reader, upstream.Info, error) {
+	f, err := s.open(ctx, b.path(s.form.Path(name)))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = cmp.Or(b.checkMounted(ctx, s), upstream.ErrNotExist)
 	}
@@ -444,7 +456,7 @@ func (b *Backend) openOnce(ctx context.Context, s *session, name string) (*reade
 		return nil, upstream.Info{}, err
 	}
 
-	info, err := layout.ReadTail(f, f.length)
+	info, err := how(s.form, f, f.length)
 	if err != nil {
 		return nil, upstream.Info{}, errors.Join(err, f.Close())
 	}
@@ -464,7 +476,7 @@ func (b *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 	var fnErr error
 	err := b.do(ctx, "listing", prefix, func(s *session) error {
 		read := func(dir string) ([]fs.DirEntry, error) { return b.readDir(ctx, s, dir) }
-		return layout.List(ctx, prefix, after, listers, read, func(i upstream.Info) error {
+		return s.form.List(ctx, prefix, after, listers, read, func(i upstream.Info) error {
 			// A retry continues after this name.
 			after = i.Name
 
@@ -479,7 +491,7 @@ func (b *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 	return cmp.Or(fnErr, err)
 }
 
-// readDir lists a folder for [layout.List].
+// readDir lists a folder for [layout.Form.List].
 func (b *Backend) readDir(ctx context.Context, s *session, dir string) ([]fs.DirEntry, error) {
 	files, err := s.readDir(ctx, b.path(dir))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -506,7 +518,7 @@ const maxCopies = 100
 // until the server says that it does not exist. This answer counts only if the disk is mounted.
 func (b *Backend) Delete(ctx context.Context, name string) error {
 	return b.do(ctx, "deleting", name, func(s *session) error {
-		if err := upstream.CheckName(name); err != nil {
+		if err := errors.Join(s.form.CheckWritable(), upstream.CheckName(name)); err != nil {
 			return err
 		}
 

@@ -279,3 +279,8 @@ func TestFullDisk(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestLayout(t *testing.T) {
+	server := startServer(t)
+	backendtest.RunLayout(t, func(dir string) backendtest.FolderBackend { return newBackend(t, server, dir) })
+}

@@ -1,0 +1,89 @@
+package layout
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"strings"
+
+	"coffer/internal/errhint"
+	"coffer/upstream"
+)
+
+// Form says how a folder stores its objects.
+type Form int
+
+const (
+	// Native is the form that coffer writes.
+	Native Form = iota
+	// Download is a bucket that another program has copied into a folder. Its files have neither "=" nor a tail.
+	Download
+)
+
+// ErrDownload means that a caller tried to change a [Download].
+var ErrDownload = errhint.With(errors.New("this folder is a downloaded bucket, so coffer only reads it"),
+	"Add another target for new backups: coffer target add")
+
+// Detect returns the form of a folder. stat returns nil or [fs.ErrNotExist] for a path in it. After any other error,
+// the form is Native. Then a download counts as not mounted.
+func Detect(stat func(path string) error) Form {
+	lacks := func(path string) bool { return errors.Is(stat(path), fs.ErrNotExist) }
+	if stat(Download.TargetFile()) == nil && lacks(Native.TargetFile()) && lacks(Marker) {
+		return Download
+	}
+	return Native
+}
+
+// TargetFile returns the file of the object coffer.json. If a native folder has it, but lacks Marker, the folder is a
+// copy without the hidden files. Then the backend creates them again.
+func (f Form) TargetFile() string { return f.Path("coffer.json") }
+
+// Path is like [Path], for a folder of this form.
+func (f Form) Path(name string) string {
+	if f == Download {
+		return encodeSegments(name)
+	}
+	return Path(name)
+}
+
+// Size returns the size of an object without metadata whose file has length bytes.
+func (f Form) Size(length int64) int64 {
+	if f == Download {
+		return length
+	}
+	return max(length-TailSize, 0)
+}
+
+// CheckWritable returns [ErrDownload] or nil.
+func (f Form) CheckWritable() error {
+	if f == Download {
+		return ErrDownload
+	}
+	return nil
+}
+
+// A Describer returns Size, ETag and Meta of the object in a file of length bytes.
+type Describer func(form Form, file io.ReaderAt, length int64) (upstream.Info, error)
+
+// Strict is the Describer that refuses a native file without a valid tail. Head must use it, because a writer confirms
+// its objects with Head, and must not build on a torn file.
+func Strict(form Form, file io.ReaderAt, length int64) (upstream.Info, error) {
+	if form == Download {
+		return upstream.Info{Size: length}, nil
+	}
+	return ReadTail(file, length)
+}
+
+// Salvageable reports whether Get tries [WithoutTail] after [Strict] has failed with err. The objects of a repository
+// need no tail, because they have no metadata, and their readers verify the content.
+func Salvageable(name string, err error) bool {
+	return errors.Is(err, upstream.ErrDamaged) && strings.HasPrefix(name, "repo/")
+}
+
+// WithoutTail is the Describer that ignores the tail, unless the file is too short for any content.
+func WithoutTail(form Form, file io.ReaderAt, length int64) (upstream.Info, error) {
+	if size := form.Size(length); size > 0 {
+		return upstream.Info{Size: size}, nil
+	}
+	return Strict(form, file, length)
+}
