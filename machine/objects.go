@@ -15,7 +15,7 @@ import (
 )
 
 // This file contains the steps of a move of the S3 endpoint's objects that concern claims, keys and settings. Package
-// service runs them in the order that proxy/FORMAT.md describes.
+// service runs them in the order that proxy/DESIGN.md describes.
 
 // ErrMoved means that the objects of the S3 endpoint have been moved to another target or key.
 var ErrMoved = errors.New("the objects of the S3 endpoint have moved")

@@ -51,7 +51,7 @@ type MoveStatus struct {
 	displaced bool // the cause of Error is the endpoint of another machine
 }
 
-// mover moves the objects of the endpoint, in the steps that proxy/FORMAT.md describes. The state of the targets and
+// mover moves the objects of the endpoint, in the steps that proxy/DESIGN.md describes. The state of the targets and
 // their claims say which step is next. So the mover needs no memory to continue after a kill.
 //
 // A location is a repository at a target, and each key has its own repository. The claim is a record at a location that

@@ -222,7 +222,7 @@ func (ix *Index) removeFiles() error {
 	return err
 }
 
-// rowCipher returns the cipher that seals the values of rows. FORMAT.md describes its key.
+// rowCipher returns the cipher that seals the values of rows. DESIGN.md describes its key.
 func rowCipher(keys *seal.Keys, salt [32]byte) (cipher.AEAD, error) {
 	root := keys.Derive("s3 index v1")
 	mac := hmac.New(sha256.New, root[:])

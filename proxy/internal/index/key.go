@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// The kinds of rows, by the first byte of their keys. FORMAT.md describes them.
+// The kinds of rows, by the first byte of their keys. DESIGN.md describes them.
 const (
 	rowMeta     = 'm' // the head, the last generation, and the last takeover
 	rowBucket   = 'b' // a bucket
