@@ -115,8 +115,13 @@ func (l *Log) startRaft() (err error) {
 	return err
 }
 
+// raftVersion is the version of the library's protocol under [Path]. The default of a later library may be higher, and
+// older members would refuse it.
+const raftVersion = 3
+
 func (l *Log) raftConfig() *raft.Config {
 	config := raft.DefaultConfig()
+	config.ProtocolVersion = raftVersion
 	config.LocalID = memberID(sha256.Sum256(l.config.Certificate.Leaf.RawSubjectPublicKeyInfo))
 	config.HeartbeatTimeout = l.config.Heartbeat
 	config.ElectionTimeout = l.config.Heartbeat

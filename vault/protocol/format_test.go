@@ -14,6 +14,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"unicode"
 
 	"coffer/ppss"
 )
@@ -166,5 +167,32 @@ func TestTicketFitsOneOwnerAndVault(t *testing.T) {
 		if accepted {
 			t.Errorf("%s is accepted", name)
 		}
+	}
+}
+
+// The examples of PROTOCOL.md were computed independently, with Python.
+func TestCodeVectors(t *testing.T) {
+	text := string(must(os.ReadFile("../PROTOCOL.md")))
+	for _, code := range []Code{CardCode([32]byte{1}, VaultID{1}, 1), CardHalf([32]byte{1})} {
+		if !strings.Contains(text, code.String()) {
+			t.Errorf("PROTOCOL.md lacks the code %s", code)
+		}
+	}
+}
+
+func TestGroupVersions(t *testing.T) {
+	const body = "goNQAQAAAAAAAAAAAAAAAAAAAAGBgmRBbm5hWCACAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAIFhYQ"
+	if g, err := ParseGroup("coffer-group-1." + body); err != nil || g.Membership.KeyOf("Anna") != (PublicKey{2}) {
+		t.Errorf("version 1: %+v, %v", g, err)
+	}
+	if _, err := ParseGroup("coffer-group-2." + body); err == nil || !strings.Contains(err.Error(), "newer coffer") {
+		t.Errorf("version 2: %v", err)
+	}
+}
+
+// A later Go knows more characters. Older machines would refuse each membership and record with such a name.
+func TestNamesDoNotGrow(t *testing.T) {
+	if unicode.Version != "15.0.0" {
+		t.Error("CheckName must refuse the characters that Unicode 15.0 lacks; see rangetable.Assigned in x/text")
 	}
 }

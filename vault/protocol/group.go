@@ -3,6 +3,7 @@ package protocol
 import (
 	"encoding/base64"
 	"errors"
+	"regexp"
 	"strings"
 )
 
@@ -16,6 +17,9 @@ type Group struct {
 
 const groupPrefix = "coffer-group-1."
 
+// newerGroup matches the prefix of a higher version.
+var newerGroup = regexp.MustCompile(`^\s*coffer-group-([2-9]|[1-9][0-9]+)\.`)
+
 // String returns the group as one word: a prefix with the version, and then CBOR in base64url.
 func (g *Group) String() string {
 	return groupPrefix + base64.RawURLEncoding.EncodeToString(Encode(g))
@@ -23,6 +27,10 @@ func (g *Group) String() string {
 
 // ParseGroup reads the result of [Group.String].
 func ParseGroup(text string) (*Group, error) {
+	if newerGroup.MatchString(text) {
+		return nil, errors.New("a newer coffer has made this group. Update coffer")
+	}
+
 	invalid := errors.New(`this is not the output of "coffer friends group"`)
 	encoded, hasPrefix := strings.CutPrefix(strings.TrimSpace(text), groupPrefix)
 	raw, err := base64.RawURLEncoding.DecodeString(encoded)
