@@ -10,7 +10,7 @@ import (
 // chunker seals or opens the chunks of one part in order.
 type chunker struct {
 	aead  cipher.AEAD
-	nonce []byte // the last 12 bytes: chunk number in 11, last-chunk flag in 1
+	nonce []byte // 12 bytes: chunk number in 11, last-chunk flag in 1
 	next  uint64 // number of the next chunk
 }
 

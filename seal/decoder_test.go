@@ -56,7 +56,7 @@ func newDecoder(key, repository []byte) decoder {
 
 func aead(suite byte, key []byte) (cipher.AEAD, error) {
 	if suite == 2 {
-		return chacha20poly1305.NewX(key)
+		return chacha20poly1305.New(key)
 	}
 	b, err := aes.NewCipher(key)
 	if err != nil || suite != 1 {

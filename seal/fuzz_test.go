@@ -301,7 +301,7 @@ func TestAccumulated(t *testing.T) {
 	}
 	sum := make([]byte, 32)
 	out.Read(sum)
-	const want = "a5cbc94accea3204620c05eb3b68d2d7ad803454bb6cca6181eaaf6e4f02f303"
+	const want = "a2808155a37229f414967de5ea5dfb3a9f8eaa2dcf00234abd82b45309c5aa15"
 	if got := hex.EncodeToString(sum); got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

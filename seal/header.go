@@ -82,7 +82,8 @@ func (h *header) append(b []byte) []byte {
 	return append(b, 0, 0, 0, 0, 0, 0)
 }
 
-// parseObjectHeader reads the first [ObjectHeaderSize] bytes of b.
+// parseObjectHeader reads the first [ObjectHeaderSize] bytes of b. It has no key, so it calls unknown values corrupt;
+// see [isAuthentic].
 func parseObjectHeader(b []byte) (header, error) {
 	var h header
 	if len(b) < ObjectHeaderSize || string(b[:len(magic)]) != magic {
@@ -94,7 +95,7 @@ func parseObjectHeader(b []byte) (header, error) {
 	h.flags = b[11]
 	hasUnknownFlags := h.flags&^byte(flagsKnown) != 0
 	if b[8] != version || !h.suite.known() || b[10] != chunkLog2 || hasUnknownFlags {
-		return h, fmt.Errorf("version %d, suite %d, chunk 2^%d, flags %#x: %w", b[8], b[9], b[10], b[11], ErrVersion)
+		return h, fmt.Errorf("version %d, suite %d, chunk 2^%d, flags %#x: %w", b[8], b[9], b[10], b[11], ErrCorrupt)
 	}
 	if binary.BigEndian.Uint32(b[12:]) != headerSize {
 		return h, fmt.Errorf("header length: %w", ErrCorrupt)

@@ -2,12 +2,18 @@ package seal
 
 import (
 	"bytes"
+	"crypto/hkdf"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"testing/cryptotest"
+	"testing/synctest"
+	"time"
 )
 
 // Secrets never appear in logs or errors.
@@ -227,8 +233,17 @@ func TestEnvelope(t *testing.T) {
 // would be the XOR of the contents.
 func TestRandomBytesRepeat(t *testing.T) {
 	k := NewKey().Keys(NewID())
+	upload := must(NewObjectKey(k, Options{Multipart: true}))
 	for name, seal := range map[string]func() string{
-		"object": func() string { return string(k.Seal("", make([]byte, 64))[headerSize:]) },
+		"object":     func() string { return string(k.Seal("", make([]byte, 64))[headerSize:]) },
+		"fixed name": func() string { return string(k.Seal("endpoint", make([]byte, 64))[headerSize:]) },
+		"part": func() string {
+			var part strings.Builder
+			w := must(upload.NewPartWriter(&part, 1))
+			must(w, w.Close())
+			return part.String()[headerSize:]
+		},
+		"footer": func() string { return string(must(upload.Footer([]Part{{Number: 1}}, Record{}))) },
 		"envelope": func() string {
 			s, err := k.SealEnvelope("bucket", "key", Envelope{})
 			if err != nil {
@@ -239,9 +254,29 @@ func TestRandomBytesRepeat(t *testing.T) {
 	} {
 		cryptotest.SetGlobalRandom(t, 1)
 		first := seal()
+		time.Sleep(time.Millisecond)
 		cryptotest.SetGlobalRandom(t, 1)
 		if seal() == first {
 			t.Errorf("%s: both have the same key", name)
 		}
 	}
+}
+
+// Fresh bytes follow the formula in section 1 of FORMAT.md.
+func TestFreshBytes(t *testing.T) {
+	random := make([]byte, 32)
+	cryptotest.SetGlobalRandom(t, 1)
+	rand.Read(random)
+
+	cryptotest.SetGlobalRandom(t, 1)
+	synctest.Test(t, func(t *testing.T) {
+		now := binary.BigEndian.AppendUint64(nil, uint64(time.Now().UnixNano()))
+		want := must(hkdf.Key(sha256.New, random, now, "coffer random v1", 24))
+
+		got := make([]byte, len(want))
+		must(freshRandom{}.Read(got))
+		if !bytes.Equal(got, want) {
+			t.Errorf("got %x, want %x", got, want)
+		}
+	})
 }

@@ -47,11 +47,11 @@ func OpenObject(ctx context.Context, src Source, sealedSize int64, k *Keys, name
 
 // openHeader verifies the header of a part, and returns the key of its object.
 func openHeader(k *Keys, raw []byte, name string) (*ObjectKey, header, error) {
-	h, err := parseHeader(raw)
+	key, err := OpenObjectKey(k, raw, name)
 	if err != nil {
-		return nil, h, err
+		return nil, header{}, err
 	}
-	key, err := openObjectKey(k, h, name)
+	h, err := parseHeader(raw)
 	return key, h, err
 }
 

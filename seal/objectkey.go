@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"slices"
 )
 
 // Options describes a new object. The zero value is an object of one part without a footer, and not
@@ -77,7 +78,7 @@ func newObjectKey(k *Keys, o Options, random io.Reader) (*ObjectKey, error) {
 	}
 
 	raw := h.appendObject(nil)
-	wrapper := h.suite.aead(wrapKey(k, &h, raw, o.Name))
+	wrapper := h.suite.aead(wrapKey(k, raw, o.Name))
 
 	// This seals the data key into h.wrapped, and authenticates the fields of the header before it.
 	sealOnce(wrapper, h.wrapped[:0], dataKey[:], raw[:offsetWrapped])
@@ -86,14 +87,29 @@ func newObjectKey(k *Keys, o Options, random io.Reader) (*ObjectKey, error) {
 	return &ObjectKey{header: h, dataKey: func() *[32]byte { return &dataKey }, random: random}, nil
 }
 
-// wrapKey returns the key that seals the data key. The random salt makes it unique. raw is the encoding of h.
-func wrapKey(k *Keys, h *header, raw []byte, name string) [32]byte {
+// wrapKey returns the key that seals the data key. The random salt makes it unique. raw is an encoded header, and name
+// is "" if the object is not bound.
+func wrapKey(k *Keys, raw []byte, name string) [32]byte {
 	info := "coffer wrap v1" + string(raw[:offsetSalt])
-	if h.isBound() {
+	if name != "" {
 		nameHash := sha256.Sum256([]byte(name))
 		info += string(nameHash[:])
 	}
-	return derive(k.secrets().wrap[:], h.salt[:], info)
+	return derive(k.secrets().wrap[:], raw[offsetSalt:offsetWrapped], info)
+}
+
+// isAuthentic reports whether a holder of the key has written the beginning of the header raw. This works for each
+// later version of the format, so it tells a newer header from a damaged one.
+func isAuthentic(k *Keys, raw []byte, name string) bool {
+	if len(raw) < ObjectHeaderSize {
+		return false
+	}
+
+	key := wrapKey(k, raw, name)
+	return slices.ContainsFunc([]Suite{SuiteAES, SuiteChaCha}, func(suite Suite) bool {
+		_, err := openOnce(suite.aead(key), nil, raw[offsetWrapped:offsetCommitment], raw[:offsetWrapped])
+		return err == nil
+	})
 }
 
 // commitment depends on the data key. Without it, an attacker could make a ciphertext that opens under
@@ -107,6 +123,9 @@ func commitment(h *header, dataKey [32]byte) [32]byte {
 // any part, or [ObjectKey.Header]. name is the name that the object is bound to, or "".
 func OpenObjectKey(k *Keys, objectHeader []byte, name string) (*ObjectKey, error) {
 	h, err := parseObjectHeader(objectHeader)
+	if err != nil && isAuthentic(k, objectHeader, name) {
+		return nil, fmt.Errorf("header with the parameters %x: %w", objectHeader[len(magic):offsetID], ErrVersion)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +143,7 @@ func openObjectKey(k *Keys, h header, name string) (*ObjectKey, error) {
 	}
 
 	raw := h.appendObject(nil)
-	wrapper := h.suite.aead(wrapKey(k, &h, raw, name))
+	wrapper := h.suite.aead(wrapKey(k, raw, name))
 	plain, err := openOnce(wrapper, nil, h.wrapped[:], raw[:offsetWrapped])
 	if err != nil {
 		return nil, fmt.Errorf("data key does not open: %w", ErrCorrupt)

@@ -18,7 +18,7 @@
 //	186     6     zero
 //
 // Each part has its own key. A chunk is 64 KiB of plaintext, and the last one of a part may be shorter. It is encrypted
-// with AES-256-GCM or XChaCha20-Poly1305. The nonce contains the number of the chunk, and whether it is the last one.
+// with AES-256-GCM or ChaCha20-Poly1305. The nonce contains the number of the chunk, and whether it is the last one.
 // So a reader fetches only the chunks that contain its range, and detects a moved, repeated or missing chunk. The
 // footer contains the attributes of the object and the table of its parts, encrypted.
 //

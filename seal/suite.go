@@ -15,7 +15,7 @@ type Suite byte
 // The ciphers.
 const (
 	SuiteAES    Suite = 1 // AES-256-GCM
-	SuiteChaCha Suite = 2 // XChaCha20-Poly1305
+	SuiteChaCha Suite = 2 // ChaCha20-Poly1305 of RFC 8439
 )
 
 // DefaultSuite is AES if the processor has instructions for it. Without them, AES is ten times slower, and its running
@@ -47,20 +47,20 @@ func (s Suite) known() bool { return s == SuiteAES || s == SuiteChaCha }
 // of one part.
 func (s Suite) aead(key [32]byte) cipher.AEAD {
 	if s == SuiteChaCha {
-		return must(chacha20poly1305.NewX(key[:]))
+		return must(chacha20poly1305.New(key[:]))
 	}
 	return must(cipher.NewGCM(must(aes.NewCipher(key[:]))))
 }
 
 // zeroNonce is for keys that seal exactly one message.
-var zeroNonce [chacha20poly1305.NonceSizeX]byte
+var zeroNonce [chacha20poly1305.NonceSize]byte
 
 // sealOnce appends the sealed plain to dst, and authenticates the associated data. The key of a must seal nothing else.
 func sealOnce(a cipher.AEAD, dst, plain, associated []byte) []byte {
-	return a.Seal(dst, zeroNonce[:a.NonceSize()], plain, associated)
+	return a.Seal(dst, zeroNonce[:], plain, associated)
 }
 
 // openOnce is the inverse of sealOnce.
 func openOnce(a cipher.AEAD, dst, sealed, associated []byte) ([]byte, error) {
-	return a.Open(dst, zeroNonce[:a.NonceSize()], sealed, associated)
+	return a.Open(dst, zeroNonce[:], sealed, associated)
 }

@@ -211,3 +211,17 @@ func TestWriterFails(t *testing.T) {
 		t.Errorf("a footer that is too long: got %v", err)
 	}
 }
+
+// No damage to a header makes an object look newer.
+func TestDamagedHeaderIsNotNewer(t *testing.T) {
+	k := NewKey().Keys(NewID())
+	sealed := k.Seal("name", nil)
+	for bit := range 8 * headerSize {
+		once := spoiled(sealed, set(bit/8, 1<<(bit%8)))
+		for _, damaged := range [][]byte{once, spoiled(once, set(8, 6))} {
+			if _, err := k.Open("name", damaged); err == nil || errors.Is(err, ErrVersion) {
+				t.Errorf("bit %d: %v", bit, err)
+			}
+		}
+	}
+}

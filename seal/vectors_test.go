@@ -84,7 +84,7 @@ func (v vector) open(tb testing.TB) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		return fmt.Appendf(nil, "%v %d %t %t %q %q", e.Object, e.Generation, e.Deleted, e.Replaced, e.Headers, e.Meta), nil
+		return encMode.Marshal(e.wire(must(k.keyIfLong(bucket, name))))
 	case "name":
 		plain, err := k.OpenName(bucket, string(v.body))
 		return []byte(plain), err
@@ -263,20 +263,20 @@ func (m *maker) objects() {
 	bad("object-cut-chunk", "corrupt", "cut at the border of the last chunk", func(b []byte) []byte { return b[:headerSize+chunkSealed] })
 	good("object-empty", "an empty object is one empty chunk", Options{Suite: SuiteAES}, 0, Record{})
 	bad("object-no-chunk", "corrupt", "header only", func(b []byte) []byte { return b[:headerSize] })
-	good("object-bound", "bound to its name", Options{Suite: SuiteAES, Name: "repo/x"}, 10, Record{})
-	m.add("object-bound-other", "corrupt", "object", "", "repo/y", "under another name", m.last)
+	good("object-bound", "bound to its name", Options{Suite: SuiteAES, Name: "index/x"}, 10, Record{})
+	m.add("object-bound-other", "corrupt", "object", "", "index/y", "under another name", m.last)
 	bad("object-bound-none", "corrupt", "bound, opened as if it were not", set(0, 0))
 	bad("object-bound-unset", "corrupt", "flag taken off", set(11, flagBound))
 	good("object", "the plain case", Options{Suite: SuiteAES}, 100, Record{})
-	m.add("object-unbound-named", "corrupt", "object", "", "repo/y", "not bound, opened under a name", m.last)
+	m.add("object-unbound-named", "corrupt", "object", "", "index/y", "not bound, opened under a name", m.last)
 	bad("object-nothing", "corrupt", "no bytes at all", func([]byte) []byte { return nil })
 	bad("object-plain", "corrupt", "not a sealed object", func([]byte) []byte { return bytes.Repeat([]byte("milk, bread\n"), 40) })
 	bad("object-magic", "corrupt", "first byte", set(0, 0x80))
-	bad("object-version", "version", "version 2", set(8, 3))
-	bad("object-suite", "version", "suite 3", set(9, 2))
+	bad("object-version", "corrupt", "version 2 written over version 1", set(8, 3))
+	bad("object-suite", "corrupt", "suite 3", set(9, 2))
 	bad("object-suite-swapped", "corrupt", "suite 2 written over suite 1", set(9, 3))
-	bad("object-chunk-size", "version", "chunks of 128 KiB", set(10, 1))
-	bad("object-flag-unknown", "version", "flag 8", set(11, 8))
+	bad("object-chunk-size", "corrupt", "chunks of 128 KiB", set(10, 1))
+	bad("object-flag-unknown", "corrupt", "flag 8", set(11, 8))
 	bad("object-flag-footer", "corrupt", "footer flag without a footer", set(11, flagFooter))
 	bad("object-flag-multipart", "corrupt", "multipart flag without footer flag", set(11, flagMultipart))
 	bad("object-header-length", "corrupt", "length of the header", set(15, 1))
@@ -293,6 +293,7 @@ func (m *maker) objects() {
 	bad("object-longer", "corrupt", "longer by one byte", func(b []byte) []byte { return append(b, 0) })
 	bad("object-empty-last", "corrupt", "a full chunk and then an empty last one", func([]byte) []byte { return m.emptyLast() })
 	m.foreign()
+	m.newer()
 	full := Record{
 		ETag: "0123456789abcdef", Checksums: []Checksum{{Type: "FULL_OBJECT", Algo: "CRC32", Value: "AAAAAA=="}},
 		Headers: map[string]string{"content-type": "text/plain"}, Meta: map[string]string{"b": "2", "a": "\xff\x00"},
@@ -334,6 +335,20 @@ func (m *maker) foreign() {
 	id := m.k.KeyID()
 	m.add("object-foreign-disguised", "corrupt", "object", "", "", "sealed under another backup key, with our key id",
 		spoiled(b.Bytes(), func(b []byte) []byte { copy(b[32:], id[:]); return b }))
+}
+
+// newer makes authentic headers with values that only a later version knows.
+func (m *maker) newer() {
+	for file, offset := range map[string]int{"version": 8, "suite": 9, "chunk-size": 10, "flag": 11, "length": 15} {
+		for suffix, suite := range map[string]Suite{"": SuiteAES, "-chacha": SuiteChaCha} {
+			const name = "index/x"
+			file := "newer-" + file + suffix
+			b := set(offset, 8)(m.object(file, Options{Suite: suite, Name: name}, 0, Record{}))
+			wrapped := sealOnce(suite.aead(wrapKey(m.k, b, name)), nil, make([]byte, KeySize), b[:offsetWrapped])
+			copy(b[offsetWrapped:], wrapped)
+			m.add(file, "version", "object", "", name, "an unknown value in an authentic header", b)
+		}
+	}
 }
 
 // emptyLast makes an object that ends with an empty chunk. No writer does this.
