@@ -67,6 +67,9 @@ const (
 
 const magic = "cpk1"
 
+// minSize is the size of the smallest pack that a writer makes. It hides the size of a small change.
+const minSize = 4 << 10
+
 // Padded rounds a size up, so that it reveals little (Padmé, Nikitin et al., 2019). It adds at most 12%, and 2% at 24
 // MiB.
 func Padded(n int) int {
@@ -84,7 +87,7 @@ func Padded(n int) int {
 // segments. AppendEnd sets r.Size to the size of the pack.
 func AppendEnd(segments int, r *Manifest) []byte {
 	r.Size = 0
-	total := Padded(segments + len(r.End()))
+	total := Padded(max(minSize, segments+len(r.End())))
 
 	// This does not change the length of the footer, because the size has a fixed width.
 	r.Size = uint32(total)

@@ -42,7 +42,7 @@ func TestEnd(t *testing.T) {
 	for _, segments := range []int{160, 1000, 99999} {
 		rec := example()
 		b := append(make([]byte, segments), AppendEnd(segments, rec)...)
-		if len(b) != Padded(len(b)) || int(rec.Size) != len(b) {
+		if len(b) != Padded(len(b)) || len(b) < 4096 || int(rec.Size) != len(b) {
 			t.Errorf("the pack has %d bytes, its record says %d", len(b), rec.Size)
 		}
 		n, err := ParseTail(b[len(b)-TailSize:])
