@@ -357,7 +357,7 @@ func (b *importer) reportProgress(path string) {
 }
 
 // readDir returns the entries of a directory of the other repository. If the directory is unreadable, readDir records
-// the failure and marks e as missing. It returns an error only if ctx is done.
+// the failure and marks e as missing. It returns an error only if ctx is done, or if the directory is newer.
 func (b *importer) readDir(
 	ctx context.Context, path string, there *foreignEntry, e *tree.Entry,
 ) ([]foreignEntry, error) {
@@ -366,8 +366,8 @@ func (b *importer) readDir(
 	}
 
 	entries, err := b.from.dir(ctx, there)
-	if err == nil {
-		return entries, nil
+	if err == nil || errors.Is(err, report.ErrVersion) {
+		return entries, err
 	}
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
@@ -414,6 +414,8 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
+	case errors.Is(src.err, report.ErrVersion):
+		return src.err
 	case src.err == nil && !errors.Is(err, io.ErrUnexpectedEOF):
 		// The data was read, but could not be stored.
 		return err

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
@@ -16,7 +17,8 @@ import (
 )
 
 // Import copies snapshots of the repository from, except those that were copied before. originals come from
-// [snapshot.Catalog.Originals]. progress may be nil.
+// [snapshot.Catalog.Originals]. progress may be nil. If a snapshot has a higher write version, Import copies the
+// others, and returns [report.ErrVersion].
 func Import(
 	ctx context.Context, from, to *snapshot.Catalog, originals []*snapshot.Snapshot, progress func(report.Progress),
 ) (ImportReport, error) {
@@ -26,12 +28,17 @@ func Import(
 
 	source := fromRepo{chunkStore: from.Store}
 	var all []*foreignSnapshot
+	var newer error
 	for _, s := range originals {
+		if err := s.CheckWritable(); err != nil {
+			newer = err
+			continue
+		}
 		all = append(all, &foreignSnapshot{Snapshot: s.Export(), top: source.entry(&s.Root)})
 	}
 
 	result, err := importSnapshots(ctx, source, all, to, progress)
-	if err != nil {
+	if err := cmp.Or(err, newer); err != nil {
 		return result, fmt.Errorf("copying: %w", err)
 	}
 	return result, nil

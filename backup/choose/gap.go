@@ -57,6 +57,8 @@ func Unreadable(b Backup, err error) Gap {
 	kind := NotRead
 	if report.IsLost(err) {
 		kind = report.Damage
+	} else if errors.Is(err, report.ErrVersion) {
+		kind = report.NewerFormat
 	}
 	return newGap(kind, "The backup of %s from %s cannot be read: %v.", b.Source, human.When(b.Time, time.Now()), err)
 }

@@ -2,6 +2,7 @@ package maintenance
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -132,7 +133,7 @@ func (m *Maintainer) newChecker(x *checkProgress) *checker {
 }
 
 // Check verifies the repository as the options say. It reads the backend, not the cache. Damage is in the report; an
-// error means that Check could not continue.
+// error means that Check could not continue. It is [report.ErrVersion] if a newer coffer has written an object.
 //
 // A prune that runs at the same time deletes objects, which looks like damage. So Check starts again if it finds a
 // problem after a prune was active.
@@ -150,6 +151,9 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	for range attempts {
 		c := m.newChecker(progress)
 		rep, err = c.run(ctx)
+		if newer := cmp.Or(c.newer, err); errors.Is(newer, report.ErrVersion) {
+			return CheckReport{Bytes: rep.Bytes}, fmt.Errorf("checking: %w", newer)
+		}
 
 		// Damage in the cache says nothing about the target. The next attempt gets a new table.
 		if c.table.Broken() {
@@ -194,6 +198,9 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 
 	listing, err := c.repo.catalog.Listing(ctx)
 	if err != nil {
+		return rep, err
+	}
+	if err := listing.CheckWritable(); err != nil {
 		return rep, err
 	}
 	for _, o := range listing.Missing {
@@ -327,8 +334,13 @@ func (c *checker) readPack(ctx context.Context, n int, manifest *pack.Manifest) 
 		return ctx.Err()
 	}
 
+	err = store.Damaged(store.PackName(manifest.Name), err)
+	if errors.Is(err, report.ErrVersion) {
+		return err
+	}
+
 	c.packsDamaged.Add(1)
-	c.packProblem(manifest.Name, store.Damaged(store.PackName(manifest.Name), err))
+	c.packProblem(manifest.Name, err)
 	for i, segment := range table.SegmentInfos(manifest) {
 		err := c.verify(ctx, manifest, manifest.Segments[i:i+1], int64(segment.Off), int64(segment.Off+segment.Stored))
 		if err != nil {
@@ -443,7 +455,7 @@ func (c *checker) file(ctx context.Context, s *snapshot.Snapshot, path string, e
 
 // content is like file, but examines all chunks, even if another version has them, too.
 func (c *checker) content(ctx context.Context, s *snapshot.Snapshot, path string, e *tree.Entry) (clean bool) {
-	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) { return c.fetch(ctx, s, path, id) })
+	ids, err := store.ChunkIDs(e, func(id chunk.ID) ([]byte, error) { return c.fetch(ctx, s, path, id) })
 	clean = err == nil || c.okOrBlame(s, path, e.Content[0], err)
 	for _, id := range ids {
 		clean = c.readableOrBlame(ctx, s, path, id) && clean

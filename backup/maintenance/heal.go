@@ -46,7 +46,7 @@ func (h *healer) chunk(ctx context.Context, id chunk.ID, ahead bool) ([]byte, er
 }
 
 // heal finds chunks that snapshots need and that no valid pack contains, and stores them again. healed is their number.
-// lost has the chunks that no target has, and the directories that cannot be decoded.
+// lost has the chunks that no target has.
 func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int, lost map[chunk.ID]bool, err error) {
 	for _, other := range h.others {
 		if err := other.Store.Refresh(ctx); err != nil {
@@ -64,13 +64,13 @@ func (h *healer) heal(ctx context.Context, all []*snapshot.Snapshot) (healed int
 		}
 		return data, err
 	}
-	missing, undecodable, err := h.repo.catalog.Lacking(ctx, readNode, all...)
+	missing, err := h.repo.catalog.Lacking(ctx, readNode, all...)
 	if err != nil {
 		return 0, nil, err
 	}
 
 	nowhere, err := h.repo.catalog.Recover(ctx, missing, h.chunk)
-	for _, id := range slices.Concat(nowhere, undecodable) {
+	for _, id := range nowhere {
 		lost[id] = true
 	}
 	return len(missing) - len(nowhere), lost, err

@@ -76,8 +76,8 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, er
 
 	// Extend the locks even if the prune has failed, because a thief can make it fail.
 	relockErr := m.Relock(ctx)
-	if errors.Is(pruneErr, ErrDeleted) {
-		// Callers expect this refusal, so it must not hide a failure.
+	if errors.Is(pruneErr, ErrDeleted) || errors.Is(pruneErr, report.ErrVersion) {
+		// Callers expect these refusals, so they must not hide a failure.
 		return result, cmp.Or(relockErr, pruneErr)
 	}
 	if err := cmp.Or(pruneErr, relockErr); err != nil {
@@ -242,6 +242,9 @@ func (p *pruner) readSnapshots(ctx context.Context) error {
 		return err
 	}
 	p.snapshots = listing
+	if err := listing.CheckWritable(); err != nil {
+		return err
+	}
 	if err := listing.Err(); err != nil {
 		return err
 	}
@@ -275,8 +278,8 @@ func (p *pruner) isDue(n pack.Name) bool {
 	return ok
 }
 
-// markUsed marks the chunks that snapshots need. A directory that is lost stops the pass, because it is unknown which
-// chunks it needs.
+// markUsed marks the chunks that snapshots need. A directory that is lost or newer stops the pass, because it is
+// unknown which chunks it needs.
 func (p *pruner) markUsed(ctx context.Context) error {
 	chunkStore := p.repo.chunkStore
 	defer chunkStore.DropSegments()
@@ -313,9 +316,6 @@ func (p *pruner) markUsed(ctx context.Context) error {
 	p.stuck = lost > 0
 	if p.stuck {
 		p.problem(store.PackDir, fmt.Errorf("%d needed chunks of files are lost: %w", lost, report.ErrNotExist))
-	}
-	if n := len(needs.Undecodable); n > 0 {
-		p.problem(store.SnapshotDir, fmt.Errorf("%d directories cannot be decoded: %w", n, report.ErrCorrupt))
 	}
 	return p.measurePacks()
 }

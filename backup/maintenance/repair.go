@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
 	"coffer/backup/report"
@@ -44,9 +45,10 @@ type RepairReport struct {
 }
 
 // Repair replaces damaged data if it finds a copy: in other packs, in the undamaged parts of damaged packs, at other
-// targets or in the cache of this machine.
+// targets or in the cache of this machine. It stops with [report.ErrVersion] if a newer coffer has written an object.
 func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairReport, err error) {
 	steps := []func(context.Context, *RepairOptions, *RepairReport) error{
+		m.refuseNewer,
 		m.repairDocuments,
 		m.repairPacks,
 		m.repairChunks,
@@ -59,6 +61,34 @@ func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairRep
 	return rep, nil
 }
 
+// refuseNewer looks for newer documents and directories, before the other steps change anything.
+func (m *Maintainer) refuseNewer(ctx context.Context, _ *RepairOptions, _ *RepairReport) error {
+	l, err := m.catalog.Listing(ctx)
+	if err != nil {
+		return err
+	}
+	if err := l.CheckWritable(); err != nil {
+		return err
+	}
+	if err := m.chunkStore.Refresh(ctx); err != nil {
+		return err
+	}
+	if err := m.chunkStore.NewerIndex(); err != nil {
+		return err
+	}
+
+	readNode := func(ctx context.Context, id chunk.ID) ([]byte, error) {
+		node, err := m.chunkStore.NodeData(ctx, id)
+		if err != nil && !errors.Is(err, report.ErrVersion) {
+			// The other steps repair or report it.
+			return nil, snapshot.ErrSkip
+		}
+		return node, err
+	}
+	_, err = m.catalog.Lacking(ctx, readNode, l.Counted...)
+	return err
+}
+
 // repairDocuments replaces damaged tombstones and snapshots by the copies in the cache. Without a copy, it reports the
 // document as lost, or drops it if o.GiveUp allows this.
 func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep *RepairReport) error {
@@ -67,9 +97,7 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 	}
 
 	return m.badDocuments(ctx, func(dir string, name pack.Name, err error) error {
-		// An unknown version may be damage, too, so such a document is also replaced by its copy.
-		corrupt := errors.Is(err, report.ErrCorrupt)
-		if !corrupt && !errors.Is(err, report.ErrVersion) {
+		if !errors.Is(err, report.ErrCorrupt) {
 			return err
 		}
 
@@ -79,8 +107,8 @@ func (m *Maintainer) repairDocuments(ctx context.Context, o *RepairOptions, rep 
 			return m.chunkStore.PutSealed(ctx, object, sealed)
 		}
 
-		// A document with an unknown version may come from a newer coffer. After ErrBroken, the disk may still recover.
-		mayDelete := o.GiveUp && corrupt && !errors.Is(err, store.ErrBroken)
+		// After ErrBroken, the disk may still recover.
+		mayDelete := o.GiveUp && !errors.Is(err, store.ErrBroken)
 		if !mayDelete {
 			rep.Lost = append(rep.Lost, ObjectProblem{Object: object, Err: err.Error()})
 			return nil

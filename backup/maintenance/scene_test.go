@@ -79,7 +79,7 @@ func (m *machine) begin() *snapshot.Publisher {
 
 // lacks reports whether m finds that valid packs lack chunks of s.
 func (m *machine) lacks(s *snapshot.Snapshot) bool {
-	missing, _, err := m.Lacking(m.s.t.Context(), m.Store.NodeData, s)
+	missing, err := m.Lacking(m.s.t.Context(), m.Store.NodeData, s)
 	must(m.s.t, err)
 	return len(missing) > 0
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"io"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -21,7 +20,7 @@ import (
 	"coffer/upstream"
 )
 
-// A directory that is authentic but does not decode stops neither a prune nor a check. A repair can give it up.
+// A directory that is authentic but does not decode is newer. It stops a prune, a check and a repair.
 func TestUndecodableDirectory(t *testing.T) {
 	s := newScene(t)
 	m := s.machine()
@@ -35,21 +34,20 @@ func TestUndecodableDirectory(t *testing.T) {
 	must(t, in.Finish())
 	must(t, p.Publish(t.Context(), snap))
 	m.orphan(2)
-	if rep, err := m.Prune(t.Context(), PruneOptions{Now: true}); err != nil || rep.Removed != 1 || len(rep.Problems) != 1 {
-		t.Errorf("prune: %+v, %v", rep, err)
+	pruned, err := m.Prune(t.Context(), PruneOptions{Now: true})
+	if !errors.Is(err, report.ErrVersion) || pruned.Removed > 0 {
+		t.Errorf("prune: %+v, %v", pruned, err)
 	}
 	rep, err := m.Check(t.Context(), CheckOptions{ReadData: true})
-	if err != nil || len(rep.Problems) != 1 || !slices.Equal(rep.Problems[0].Touches, []string{snap.ID[:8] + ":" + filepath.Join(snap.TopDir(), "bad")}) {
+	if !errors.Is(err, report.ErrVersion) || len(rep.Problems) > 0 {
 		t.Errorf("check: %+v, %v", rep, err)
 	}
 	fixed, err := m.Repair(t.Context(), RepairOptions{GiveUp: true})
-	if err != nil || len(fixed.GivenUp) != 1 {
+	if !errors.Is(err, report.ErrVersion) || len(fixed.GivenUp) > 0 {
 		t.Fatalf("repair: %+v, %v", fixed, err)
 	}
-	if rep, err := m.Check(t.Context(), CheckOptions{ReadData: true}); err != nil || len(rep.Problems) > 0 {
-		t.Errorf("after the repair: %+v, %v", rep, err)
-	}
-	if e, err := snapshot.NewBrowser(m.Store).Stat(t.Context(), fixed.GivenUp[0], "root/000001"); err != nil || e.Missing || e.Size != 900 {
+	e, err := snapshot.NewBrowser(m.Store).Stat(t.Context(), snap, "root/000001")
+	if err != nil || e.Missing || e.Size != 900 {
 		t.Error("the file next to the directory is wrong")
 	}
 }

@@ -29,6 +29,7 @@ type survey struct {
 	unindexed []*pack.Manifest         // see readFooters
 
 	mu       sync.Mutex
+	newer    error                     // the first ErrVersion among the problems
 	problems map[string]*ObjectProblem // by object
 	damaged  map[pack.Name]bool        // packs that are certainly missing or damaged
 }
@@ -83,7 +84,7 @@ func (v *survey) build(ctx context.Context) error {
 	return nil
 }
 
-// load lists the packs, and reads the listed index objects into a new table.
+// load lists the packs, and reads the listed index objects into a new table. It stops at a newer index object.
 func (v *survey) load(ctx context.Context, listed map[pack.Name]upstream.Info) error {
 	chunkStore := v.repo.chunkStore
 	v.table = chunkStore.EmptyTable()
@@ -95,6 +96,10 @@ func (v *survey) load(ctx context.Context, listed map[pack.Name]upstream.Info) e
 
 	names := slices.Collect(maps.Keys(listed))
 	return chunkStore.EachIndex(ctx, names, v.read, func(name pack.Name, index *pack.Index, err error) error {
+		if errors.Is(err, report.ErrVersion) {
+			return err
+		}
+
 		object := &indexObject{Info: listed[name], err: err}
 		v.indexes[name] = object
 		if err != nil {
@@ -251,6 +256,9 @@ func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) 
 func (v *survey) problem(object string, err error) *ObjectProblem {
 	v.mu.Lock()
 	defer v.mu.Unlock()
+	if v.newer == nil && errors.Is(err, report.ErrVersion) {
+		v.newer = err
+	}
 	if v.problems[object] == nil {
 		v.problems[object] = &ObjectProblem{Object: object, Err: err.Error()}
 	}

@@ -8,8 +8,12 @@ var ErrNotExist = errors.New("does not exist")
 // ErrCorrupt means that an object is damaged. The error names it. Trying again does not help.
 var ErrCorrupt = errors.New("object is corrupt")
 
-// ErrVersion means that a newer coffer has written the repository.
-var ErrVersion = errors.New("repository has an unknown version")
+// ErrVersion means that a newer coffer has written an object. It is authentic, but this release cannot decode it, or
+// must not change it. This is no damage.
+var ErrVersion = errors.New("a newer coffer has written it")
+
+// UpdateHint is the remedy for [ErrVersion].
+const UpdateHint = "Install a newer coffer."
 
 // IsLost reports whether an object is missing or damaged. After any other error, it may still be there.
 func IsLost(err error) bool { return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNotExist) }

@@ -10,6 +10,9 @@ type Gap struct {
 // Damage is the kind of a [Gap] that damaged or missing objects at a target have caused.
 const Damage = "damage"
 
+// NewerFormat is the kind of a [Gap] that an [ErrVersion] has caused.
+const NewerFormat = "newer coffer"
+
 // Distinct returns gaps without repetitions, in their order. Several targets or folders may have the same gap.
 func Distinct(gaps []Gap) []Gap {
 	var kept []Gap

@@ -50,7 +50,7 @@ func newOwners(users, groups map[uint32]string) *owners {
 }
 
 // apply replaces the owners in e and in its ACL by their numbers on this machine. It warns once about each user and
-// group whose entries in ACLs are lost.
+// group whose entries in ACLs are lost. It also drops the attributes that do not belong into a file system.
 func (o *owners) apply(e *tree.Entry, log *report.Log, path string) {
 	o.users.owning[e.UID] = true
 	o.groups.owning[e.GID] = true
@@ -68,6 +68,7 @@ func (o *owners) apply(e *tree.Entry, log *report.Log, path string) {
 			return here
 		}
 	}
+	e.Xattrs = e.FileXattrs()
 	for i := range e.Xattrs {
 		x := &e.Xattrs[i]
 		x.Value = osfs.MapACL(x.Name, x.Value, forACL(&o.users), forACL(&o.groups))

@@ -87,9 +87,9 @@ func entryOf(e *tree.Entry) Entry {
 		Missing: e.Flags&tree.Missing != 0,
 	}
 
-	if len(e.Xattrs) > 0 {
-		out.Xattrs = make(map[string][]byte, len(e.Xattrs))
-		for _, x := range e.Xattrs {
+	if xattrs := e.FileXattrs(); len(xattrs) > 0 {
+		out.Xattrs = make(map[string][]byte, len(xattrs))
+		for _, x := range xattrs {
 			out.Xattrs[x.Name] = x.Value
 		}
 	}

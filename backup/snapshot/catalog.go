@@ -44,8 +44,8 @@ type Catalog struct {
 
 // Snapshots returns all snapshots, oldest first.
 //
-// If a snapshot cannot be read, the error is ErrBadSnapshot. If one is missing that this machine has seen, the error is
-// ErrRollback. In both cases, the other snapshots are returned, too.
+// If a snapshot is damaged, the error is ErrBadSnapshot. If one is missing that this machine has seen, the error is
+// ErrRollback. If one needs a newer coffer, it is [report.ErrVersion]. The other snapshots are returned, too.
 func (c *Catalog) Snapshots(ctx context.Context) ([]*Snapshot, error) {
 	l, err := c.Listing(ctx)
 	if err != nil {
@@ -101,11 +101,12 @@ func (c *Catalog) Remembered(ctx context.Context) []*Snapshot {
 type Listing struct {
 	Counted []*Snapshot  // no tombstone names them
 	Removed []pack.Name  // still there, but a tombstone names them
-	Damaged []BadObject  // snapshots that cannot be decrypted or parsed
+	Damaged []BadObject  // snapshots that cannot be decrypted
+	Newer   []BadObject  // snapshots that only a newer coffer can read
 	Missing []SeenObject // snapshots that this machine has seen, and that are gone
 
 	stored       map[pack.Name]time.Time // when the backend received each listed snapshot
-	unread       []unread                // describes Damaged and Missing
+	unread       []unread                // describes Damaged, Newer and Missing
 	tombstoneErr error                   // a tombstone cannot be read, so it is unknown which snapshots count
 }
 
@@ -121,6 +122,9 @@ func (l *Listing) Err() error {
 	if len(l.Missing) > 0 {
 		err = joinErrors(rollbackError(l.Missing), err)
 	}
+	if len(l.Newer) > 0 {
+		err = joinErrors(l.Newer[0].Err, err)
+	}
 	if len(l.Damaged) > 0 {
 		err = joinErrors(fmt.Errorf("%w: %w", ErrBadSnapshot, l.Damaged[0].Err), err)
 	}
@@ -130,6 +134,23 @@ func (l *Listing) Err() error {
 		return err
 	}
 	return &listingError{error: err, unread: l.unread}
+}
+
+// CheckWritable returns a [report.ErrVersion] if a snapshot or a tombstone is newer than this release. It is then
+// unknown what the repository needs, so nothing may be forgotten, pruned or repaired. New backups do no harm.
+func (l *Listing) CheckWritable() error {
+	if errors.Is(l.tombstoneErr, report.ErrVersion) {
+		return l.tombstoneErr
+	}
+	if len(l.Newer) > 0 {
+		return l.Newer[0].Err
+	}
+	for _, s := range l.Counted {
+		if err := s.CheckWritable(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // rollbackError returns an ErrRollback that describes the missing snapshots.
@@ -179,7 +200,7 @@ func (c *Catalog) Listing(ctx context.Context) (*Listing, error) {
 	}
 
 	c.view(func(m *machineState) {
-		for _, o := range l.Damaged {
+		for _, o := range slices.Concat(l.Damaged, l.Newer) {
 			l.unread = append(l.unread, m.describe(o.Name, l.Counted))
 		}
 		for _, o := range l.Missing {
@@ -200,10 +221,16 @@ func (c *Catalog) listAll(ctx context.Context) (l *Listing, forgotten []*Snapsho
 	// A second Listing collects the forgotten snapshots, so its field Counted has those that can be read.
 	removed := &Listing{stored: l.stored}
 	err = c.readSnapshots(ctx, removed, l.Removed)
+
+	// A thief may have forgotten the newest backup, so the caller must learn that it cannot be read.
+	for _, o := range removed.Newer {
+		l.Newer = append(l.Newer, o)
+		l.unread = append(l.unread, unread{})
+	}
 	return l, removed.Counted, err
 }
 
-// readSnapshots reads snapshots and adds them to l.Counted, or to l.Damaged if they do not open.
+// readSnapshots reads snapshots and adds them to l.Counted, l.Damaged or l.Newer.
 func (c *Catalog) readSnapshots(ctx context.Context, l *Listing, names []pack.Name) error {
 	found := make([]*Snapshot, len(names))
 	errs := make([]error, len(names))
@@ -227,7 +254,9 @@ func (c *Catalog) readSnapshots(ctx context.Context, l *Listing, names []pack.Na
 			l.Counted = append(l.Counted, found[i])
 		case errors.Is(err, report.ErrNotExist):
 			// A prune has deleted it since it was listed.
-		case errors.Is(err, report.ErrCorrupt), errors.Is(err, report.ErrVersion):
+		case errors.Is(err, report.ErrVersion):
+			l.Newer = append(l.Newer, BadObject{names[i], err})
+		case errors.Is(err, report.ErrCorrupt):
 			l.Damaged = append(l.Damaged, BadObject{names[i], err})
 		default:
 			return err

@@ -21,10 +21,6 @@ type Needs struct {
 	// Data is called with the id of each chunk that is not such a node, perhaps several times.
 	Data func(chunk.ID)
 
-	// Undecodable lists the nodes that are authentic, but have a wrong format. No reader can reach anything below them,
-	// so the walk continues.
-	Undecodable []chunk.ID
-
 	lists map[chunk.ID]bool // the lists of ids that were walked
 }
 
@@ -62,9 +58,7 @@ func (u *Needs) node(ctx context.Context, id chunk.ID) error {
 		return err
 	}
 	entries, leaves, err := store.Decode(id, node, nil)
-	if errors.Is(err, tree.ErrFormat) {
-		u.Undecodable = append(u.Undecodable, id)
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 
@@ -115,7 +109,7 @@ func (u *Needs) file(ctx context.Context, e *tree.Entry) error {
 
 // content visits the chunks of a file, and the lists that contain their ids.
 func (u *Needs) content(ctx context.Context, e *tree.Entry) error {
-	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) {
+	ids, err := store.ChunkIDs(e, func(id chunk.ID) ([]byte, error) {
 		u.Data(id)
 		return u.Read(ctx, id)
 	})
@@ -132,11 +126,10 @@ func (u *Needs) content(ctx context.Context, e *tree.Entry) error {
 // ChunkSet is a set of chunks. The value is true for a part of a directory, and false for the content of a file.
 type ChunkSet map[chunk.ID]bool
 
-// Lacking returns the chunks that snapshots need and that no valid pack contains. [Needs] explains read and
-// undecodable.
+// Lacking returns the chunks that snapshots need and that no valid pack contains. [Needs] explains read.
 func (c *Catalog) Lacking(
 	ctx context.Context, read func(context.Context, chunk.ID) ([]byte, error), all ...*Snapshot,
-) (missing ChunkSet, undecodable []chunk.ID, err error) {
+) (missing ChunkSet, err error) {
 	missing = make(ChunkSet)
 	note := func(id chunk.ID, isNode bool) {
 		if !c.Store.Has(id, nil) {
@@ -155,7 +148,7 @@ func (c *Catalog) Lacking(
 	}
 
 	err = needs.Walk(ctx, all...)
-	return missing, needs.Undecodable, err
+	return missing, err
 }
 
 // Roots returns the top directories of snapshots, for [store.Store.Prefetch]. A small backup stores all its changed

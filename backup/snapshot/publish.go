@@ -128,7 +128,7 @@ func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 
 	_ = p.catalog.update(func(m *machineState) {
 		for _, other := range p.All {
-			isCheckpoint := other != s && other.Incomplete && other.Of(s.Source, s.Path)
+			isCheckpoint := other != s && other.Incomplete && other.Of(s.Source, s.Path) && other.CheckWritable() == nil
 			if isCheckpoint && slices.Contains(m.Wrote, other.version()) && !slices.Contains(m.Replaced, other.Name) {
 				m.Replaced = append(m.Replaced, other.Name)
 			}
@@ -185,6 +185,10 @@ func (p *Publisher) Publish(ctx context.Context, s *Snapshot) error {
 
 // Write stores s under a new name. If s already has a name, the new object is the next version of s.
 func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
+	if err := s.CheckWritable(); err != nil {
+		return err
+	}
+
 	c := p.catalog
 	if s.Name != (pack.Name{}) {
 		s.Generation++
@@ -275,8 +279,8 @@ func (p *Publisher) missingChunks(ctx context.Context, s *Snapshot) (ChunkSet, e
 		return nil, nil
 	}
 
-	missing, _, err := c.Lacking(ctx, c.Store.NodeData, s)
-	if report.IsLost(err) {
+	missing, err := c.Lacking(ctx, c.Store.NodeData, s)
+	if isOutOfReach(err) {
 		return nil, fmt.Errorf("%w: %w", ErrOvertaken, err)
 	}
 	if err != nil {
@@ -289,10 +293,16 @@ func (p *Publisher) missingChunks(ctx context.Context, s *Snapshot) (ChunkSet, e
 	return missing, nil
 }
 
+// isOutOfReach reports whether a chunk is lost, or a newer coffer has moved it. A backup must then store it again.
+func isOutOfReach(err error) bool { return report.IsLost(err) || errors.Is(err, report.ErrVersion) }
+
 // storeAgain copies missing chunks to new packs. It finds them in removed packs that still exist. If these are deleted,
 // too, the error is ErrOvertaken.
 func (c *Catalog) storeAgain(ctx context.Context, missing ChunkSet) error {
 	lost, err := c.Recover(ctx, missing, c.Store.Chunk)
+	if isOutOfReach(err) {
+		return fmt.Errorf("%w: %w", ErrOvertaken, err)
+	}
 	if err != nil {
 		return err
 	}

@@ -3,16 +3,18 @@ package snapshot
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"testing"
 	"time"
 
 	"coffer/backup/internal/pack"
 	"coffer/backup/report"
 	"coffer/backup/tree"
+	"coffer/test/testvector"
 )
 
 // FuzzSnapshot: a snapshot that can be parsed keeps its meaning when it is encoded again. Otherwise, the error is
-// ErrCorrupt or ErrVersion.
+// ErrVersion.
 func FuzzSnapshot(f *testing.F) {
 	seed := &Snapshot{Time: time.Unix(1, 0).UTC(), End: time.Unix(2, 0).UTC(), Host: "host", Source: "s", Path: "/a\xff",
 		Tags: []string{"t"}, Root: tree.Entry{Name: "root", Type: tree.Dir}, Users: map[uint32]string{0: "root"}}
@@ -24,8 +26,8 @@ func FuzzSnapshot(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := decodeSnapshot(pack.Name{1}, b)
 		if err != nil {
-			if !errors.Is(err, report.ErrCorrupt) && !errors.Is(err, report.ErrVersion) {
-				t.Errorf("got %v, want ErrCorrupt or ErrVersion", err)
+			if !errors.Is(err, report.ErrVersion) {
+				t.Errorf("got %v, want ErrVersion", err)
 			}
 			return
 		}
@@ -87,5 +89,38 @@ func TestMayHide(t *testing.T) {
 		if got := MayHide(errors.Join(err), chosen); got != test.want {
 			t.Errorf("%s: got %v", test.name, got)
 		}
+	}
+}
+
+func TestVectors(t *testing.T) {
+	decoded := make(map[string]*Snapshot)
+	testvector.Each(t, 8, func(name, expect string, b []byte) {
+		s, err := decodeSnapshot(pack.Name{1}, b)
+		if expect == "version" && errors.Is(err, report.ErrVersion) {
+			return
+		}
+		if expect == "version" || err != nil || (s.CheckWritable() == nil) != (expect == "ok") {
+			t.Fatalf("%s: %v, want %s", name, err, expect)
+		}
+		decoded[name] = s
+
+		hasUnknownKey := bytes.HasSuffix(b, []byte("unknown"))
+		if again, err := s.encode(); err != nil || bytes.Equal(again, b) == hasUnknownKey {
+			t.Errorf("%s encodes to %x, %v", name, again, err)
+		}
+		if s.vouchedFor(pack.Name(bytes.Repeat([]byte{9}, 16)), nil) != (name == "voucher") {
+			t.Errorf("%s: wrong result for the voucher", name)
+		}
+	})
+
+	s := decoded["all-keys"]
+	got := fmt.Sprintln(s.Order().Format(time.RFC3339Nano), s.Host, s.User, s.Source, s.Path, s.Stats, s.Generation)
+	if got != "2027-01-09T02:04:05.500001-01:00 laptop anna ~/docs /home/anna/docs {1 2 3 4 5 6 7 8 9 10 11} 2\n" {
+		t.Errorf("all-keys: %s", got)
+	}
+
+	minimal := decoded["minimal"].version()
+	if decoded["unknown-key"].version() != minimal || decoded["write-version-2"].version() == minimal {
+		t.Error("versions of one snapshot may differ in unknown keys, but not in the write version")
 	}
 }

@@ -43,10 +43,10 @@ func (x *Tombstone) Encode() []byte {
 	return b
 }
 
-// DecodeTombstone parses the result of [Tombstone.Encode].
+// DecodeTombstone parses the result of [Tombstone.Encode]. b is authentic, so each error is ErrVersion.
 func DecodeTombstone(name pack.Name, b []byte) (*Tombstone, error) {
 	x := &Tombstone{Name: name}
-	d := field.NewReader(b, report.ErrCorrupt)
+	d := field.NewReader(b, report.ErrVersion)
 	for _, names := range []*[]pack.Name{&x.Replaces, &x.Names} {
 		for range d.Length(len(name)) {
 			*names = append(*names, pack.Name(d.Bytes(len(name))))
@@ -94,7 +94,10 @@ func (c *Catalog) ReadTombstones(ctx context.Context) ([]*Tombstone, error) {
 				continue
 			}
 			if err != nil {
-				unreadable = fmt.Errorf("%w: %w", ErrBadTombstone, err)
+				// A damaged tombstone must not hide a newer one.
+				if !errors.Is(unreadable, report.ErrVersion) {
+					unreadable = fmt.Errorf("%w: %w", ErrBadTombstone, err)
+				}
 				continue
 			}
 		}
@@ -118,7 +121,7 @@ func (c *Catalog) loadTombstone(ctx context.Context, name pack.Name) (*Tombstone
 	}
 	tombstone, err := DecodeTombstone(name, payload)
 	if err != nil {
-		return nil, err
+		return nil, store.Damaged(store.TombstoneDir+name.String(), err)
 	}
 
 	c.Store.MarkRemoved(tombstone.Names)

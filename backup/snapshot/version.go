@@ -8,13 +8,16 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"coffer/backup/report"
 )
 
 // version is the same for all versions of one snapshot. A snapshot gets a new version, with a new ID, when it is
 // written again, for example by [Catalog.Unforget].
 //
 // It is a hash of the fields that all versions share. The field First alone is not enough: an attacker who can add
-// snapshots could hide an old snapshot behind a false version, or pass one off as this machine's.
+// snapshots could hide an old snapshot behind a false version, or pass one off as this machine's. The hash leaves out
+// unknown keys, because a new version drops them. It includes the write version, which protects the keys that matter.
 type version [16]byte
 
 func (s *Snapshot) version() version {
@@ -65,7 +68,7 @@ func (p *Publisher) Rewrite(ctx context.Context, s *Snapshot) error {
 	p.checkpointLosses = unknownLosses
 
 	err := p.Publish(ctx, s)
-	if errors.Is(err, ErrOvertaken) {
+	if errors.Is(err, ErrOvertaken) && !errors.Is(err, report.ErrVersion) {
 		return fmt.Errorf("the data of snapshot %.8s is gone: %w", s.ID, err)
 	}
 	return err

@@ -49,10 +49,10 @@ func encodeDoc(payload []byte) []byte {
 	return append(b, stored...)[:cap(b)]
 }
 
-// decodeDoc checks the header and the padding, and returns the payload.
+// decodeDoc checks the header and the padding, and returns the payload. b is authentic, so each error is ErrVersion.
 func decodeDoc(b []byte) ([]byte, error) {
 	if len(b) < docHead {
-		return nil, fmt.Errorf("document of %d bytes: %w", len(b), report.ErrCorrupt)
+		return nil, fmt.Errorf("document of %d bytes: %w", len(b), report.ErrVersion)
 	}
 	if b[0] != docVersion {
 		return nil, fmt.Errorf("document version %d: %w", b[0], report.ErrVersion)
@@ -63,14 +63,14 @@ func decodeDoc(b []byte) ([]byte, error) {
 	plain := int(binary.LittleEndian.Uint32(b[6:]))
 	tooLong := stored > len(b)-docHead || plain > pack.MaxPlain
 	if tooLong || compression > 1 || (compression == 0 && plain != stored) {
-		return nil, fmt.Errorf("document lengths: %w", report.ErrCorrupt)
+		return nil, fmt.Errorf("document lengths: %w", report.ErrVersion)
 	}
 
 	body := b[docHead : docHead+stored]
 	padding := b[docHead+stored:]
 	for _, x := range padding {
 		if x != 0 {
-			return nil, fmt.Errorf("document padding: %w", report.ErrCorrupt)
+			return nil, fmt.Errorf("document padding: %w", report.ErrVersion)
 		}
 	}
 
@@ -79,7 +79,7 @@ func decodeDoc(b []byte) ([]byte, error) {
 	}
 	payload, err := pack.Decompress(nil, body, plain)
 	if err != nil {
-		return nil, fmt.Errorf("document: %w: %w", report.ErrCorrupt, err)
+		return nil, fmt.Errorf("document: %w: %w", report.ErrVersion, err)
 	}
 	return payload, nil
 }
@@ -194,6 +194,11 @@ func (s *Store) Fetch(ctx context.Context, name string) ([]byte, error) {
 		return nil, fmt.Errorf("reading %s: too long: %w", name, report.ErrCorrupt)
 	}
 	return b.Bytes(), nil
+}
+
+// undecodable returns the error for an object that is authentic, but does not decode.
+func undecodable(name string, err error) error {
+	return fmt.Errorf("reading %s: %w (%v)", name, report.ErrVersion, err)
 }
 
 // Damaged adds the name of the unreadable object to err. If err comes from package seal, upstream or pack, it also

@@ -7,6 +7,7 @@ import (
 
 	"coffer/backup/internal/pack"
 	"coffer/backup/report"
+	"coffer/test/testvector"
 )
 
 func TestDoc(t *testing.T) {
@@ -30,7 +31,7 @@ func TestDoc(t *testing.T) {
 		"zstd":        func(b []byte) []byte { b[1] = 1; return b },
 		"bomb":        func(b []byte) []byte { b[1], b[9] = 1, 0xff; return b },
 	} {
-		if _, err := decodeDoc(edit(bytes.Clone(good))); !errors.Is(err, report.ErrCorrupt) {
+		if _, err := decodeDoc(edit(bytes.Clone(good))); !errors.Is(err, report.ErrVersion) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -50,6 +51,19 @@ func FuzzDoc(f *testing.F) {
 		}
 		if again, err := decodeDoc(encodeDoc(payload)); err != nil || !bytes.Equal(again, payload) {
 			t.Errorf("%v", err)
+		}
+	})
+}
+
+func TestVectors(t *testing.T) {
+	want := map[string]error{"ok": nil, "version": report.ErrVersion}
+	testvector.Each(t, 7, func(name, expect string, b []byte) {
+		payload, err := decodeDoc(b)
+		if w, known := want[expect]; !known || !errors.Is(err, w) {
+			t.Errorf("%s: %v, want %s", name, err, expect)
+		}
+		if err == nil && !bytes.Equal(payload, bytes.Repeat([]byte("coffer "), 10)) {
+			t.Errorf("%s: the payload is %q", name, payload)
 		}
 	})
 }

@@ -1,8 +1,8 @@
 package store
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 
@@ -15,13 +15,13 @@ import (
 // Footer reads the manifest in the footer of pack n, whose name and sealed size are in i. It first reads the tail,
 // which has the length of the footer.
 func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack.Manifest, error) {
-	size, err := seal.PlainSize(i.Size)
-	if err != nil || size < pack.TailSize {
-		return nil, fmt.Errorf("reading %s: %d bytes: %w", i.Name, i.Size, report.ErrCorrupt)
-	}
 	o, err := seal.OpenObject(ctx, s.source(i.Name, i.Size), i.Size, s.keys, i.Name)
 	if err != nil {
 		return nil, Damaged(i.Name, err)
+	}
+	size, err := seal.PlainSize(i.Size)
+	if err != nil || size < pack.TailSize {
+		return nil, fmt.Errorf("reading %s: %d bytes: %w", i.Name, i.Size, report.ErrCorrupt)
 	}
 
 	tail, err := readRange(ctx, o, size-pack.TailSize, pack.TailSize)
@@ -30,7 +30,7 @@ func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack
 	}
 	length, err := pack.ParseTail(tail)
 	if err != nil || int64(length) > size-pack.TailSize {
-		return nil, Damaged(i.Name, errors.Join(pack.ErrFormat, err))
+		return nil, undecodable(i.Name, cmp.Or(err, pack.ErrFormat))
 	}
 
 	b, err := readRange(ctx, o, size-pack.TailSize-int64(length), int64(length))
@@ -39,7 +39,7 @@ func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack
 	}
 	manifest, err := pack.ParseFooter(n, b, size)
 	if err != nil {
-		return nil, Damaged(i.Name, err)
+		return nil, undecodable(i.Name, err)
 	}
 	return manifest, nil
 }

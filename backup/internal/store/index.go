@@ -130,6 +130,10 @@ func (s *Store) dropUnlisted(known map[pack.Name]bool, listed map[pack.Name]upst
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	maps.DeleteFunc(s.broken, func(name pack.Name, _ error) bool {
+		_, ok := listed[name]
+		return !ok
+	})
 	for name := range known {
 		if _, ok := listed[name]; ok {
 			continue
@@ -156,6 +160,18 @@ func (s *Store) noteBroken(object pack.Name, err error) {
 	s.broken[object] = err
 	delete(s.indexes, object)
 	delete(s.skimmed, object)
+}
+
+// NewerIndex returns an ErrVersion if the last refresh has found an index object of a newer coffer.
+func (s *Store) NewerIndex() error {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for _, err := range s.broken {
+		if errors.Is(err, report.ErrVersion) {
+			return err
+		}
+	}
+	return nil
 }
 
 var errIndexKeepsChanging = fmt.Errorf("reading %s: it changes faster than it can be read: %w",
@@ -265,7 +281,7 @@ func (s *Store) EachIndex(
 func parseIndex(name pack.Name, payload []byte) (*pack.Index, error) {
 	index, err := pack.ParseIndex(payload)
 	if err != nil {
-		return nil, Damaged(IndexDir+name.String(), err)
+		return nil, undecodable(IndexDir+name.String(), err)
 	}
 	return index, nil
 }

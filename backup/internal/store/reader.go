@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -352,7 +353,8 @@ func (s *Store) chunkElsewhere(ctx context.Context, id chunk.ID, damaged pack.Na
 			return nil, table.ErrDamaged
 		}
 		if !ok {
-			return nil, cause
+			// The prune of a newer coffer may have moved the chunk.
+			return nil, cmp.Or(s.NewerIndex(), cause)
 		}
 
 		data, err := s.chunkAt(ctx, at, id, NoReadAhead)
@@ -417,8 +419,12 @@ func (s *Store) chunkAt(ctx context.Context, loc Location, id chunk.ID, ahead bo
 }
 
 // Missing returns the error for a chunk that is not in the index. The error names the index objects that could not be
-// read, because one of them may describe the chunk.
+// read, because one of them may describe the chunk. If one of them is newer, the chunk does not count as lost.
 func (s *Store) Missing(id chunk.ID) error {
+	if err := s.NewerIndex(); err != nil {
+		return err
+	}
+
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	err := fmt.Errorf("chunk %s: %w: %w", id, report.ErrCorrupt, ErrNoChunk)

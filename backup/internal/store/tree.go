@@ -46,14 +46,11 @@ func (s *Store) CacheNode(id chunk.ID, node []byte) {
 	}
 }
 
-// Decode is like [tree.Select]. Its error is also ErrCorrupt or ErrVersion, and names the node.
+// Decode is like [tree.Select]. The node is authentic, so the error is ErrVersion.
 func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry, []tree.Branch, error) {
 	entries, leaves, err := tree.Select(node, keep)
-	if errors.Is(err, tree.ErrVersion) {
-		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, report.ErrVersion, err)
-	}
 	if err != nil {
-		return nil, nil, fmt.Errorf("directory %s: %w: %w", id, report.ErrCorrupt, err)
+		return nil, nil, undecodable("directory "+id.String(), err)
 	}
 	return entries, leaves, nil
 }
@@ -81,7 +78,7 @@ func ReadDir(id chunk.ID, node func(chunk.ID) ([]tree.Entry, []tree.Branch, erro
 			return nil, err
 		}
 		if deeper != nil {
-			return nil, fmt.Errorf("directory %s: branch below a branch: %w", id, report.ErrCorrupt)
+			return nil, fmt.Errorf("directory %s: branch below a branch: %w", id, report.ErrVersion)
 		}
 		entries = append(entries, more...)
 	}
@@ -93,9 +90,14 @@ func (s *Store) FileIDs(ctx context.Context, e *tree.Entry) ([]chunk.ID, error) 
 	if e.Flags&tree.Indirect != 0 {
 		s.PrefetchStored(ctx, e.Content)
 	}
-	ids, err := e.ChunkIDs(func(id chunk.ID) ([]byte, error) { return s.Chunk(ctx, id, ReadAhead) })
+	return ChunkIDs(e, func(id chunk.ID) ([]byte, error) { return s.Chunk(ctx, id, ReadAhead) })
+}
+
+// ChunkIDs is like [tree.Entry.ChunkIDs]. The error for a list that does not decode is ErrVersion.
+func ChunkIDs(e *tree.Entry, fetch func(chunk.ID) ([]byte, error)) ([]chunk.ID, error) {
+	ids, err := e.ChunkIDs(fetch)
 	if errors.Is(err, tree.ErrFormat) {
-		err = fmt.Errorf("%w: %w", report.ErrCorrupt, err)
+		err = fmt.Errorf("%w: %w", report.ErrVersion, err)
 	}
 	return ids, err
 }
