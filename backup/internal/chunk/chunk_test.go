@@ -4,12 +4,11 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
-	"encoding/hex"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"os"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/zeebo/blake3"
@@ -137,36 +136,36 @@ func TestCutLengths(t *testing.T) {
 	}
 }
 
-// The vector file contains a header, an empty line, and the borders and ids for fixed data. If they
-// change, old repositories are unreadable.
+// A vector file contains a header, an empty line, and the lengths and ids of the chunks; see FORMAT.md.
 func TestVectors(t *testing.T) {
-	raw, err := os.ReadFile("testdata/vectors/cut")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var got strings.Builder
-	got.WriteString("comment: lengths and ids of the chunks of BLAKE3 output, see vector() in chunk_test.go\n\n")
-	vector(t, &got)
-	if string(raw) != got.String() {
-		t.Errorf("testdata/vectors/cut:\n%swant\n%s", got.String(), raw)
+	for name, got := range map[string]string{
+		"cut":         vector(t, small, 100_000),
+		"cut-default": vector(t, DefaultParams, 10_000_000),
+	} {
+		want, err := os.ReadFile("testdata/vectors/" + name)
+		if err != nil || got != string(want) {
+			t.Errorf("%s: %v, got\n%s", name, err, got)
+		}
 	}
 }
 
-// vector cuts the first 100,000 bytes of BLAKE3("coffer vector"), with the secret SHA-256("coffer
-// secret").
-func vector(tb testing.TB, w io.Writer) {
+// vector returns the text of a vector file for an input of size bytes.
+func vector(tb testing.TB, p Params, size int) string {
+	secret := sha256.Sum256([]byte("coffer secret"))
+	text := fmt.Sprintf("secret: %x\ninput: coffer vector\nsize: %d\n", secret, size)
+	text += fmt.Sprintf("min: %d\nnormal: %d\nmax: %d\n", p.Min, p.Normal, p.Max)
+	text += fmt.Sprintf("candidate: %d\nshort: %d\nlong: %d\n\n", p.Candidate, p.Short, p.Long)
+
 	h := blake3.New()
 	h.WriteString("coffer vector")
-	data := make([]byte, 100_000)
+	data := make([]byte, size)
 	h.Digest().Read(data)
-	c := newCutter(tb, small, "coffer secret")
-	hash := NewHasher(sha256.Sum256([]byte("coffer secret")))
-	for len(data) > 0 {
-		n := c.Cut(data)
-		id := hash.Sum(data[:n])
-		io.WriteString(w, hex.EncodeToString(binary.BigEndian.AppendUint32(nil, uint32(n)))+" "+id.String()+"\n")
+
+	for _, n := range cutAll(newCutter(tb, p, "coffer secret"), data) {
+		text += fmt.Sprintf("%08x %s\n", n, NewHasher(secret).Sum(data[:n]))
 		data = data[n:]
 	}
+	return text
 }
 
 func TestFlat(t *testing.T) {
