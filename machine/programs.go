@@ -85,14 +85,14 @@ func isPortable(dir string) bool { return disk.Exists(dir) && disk.Unportable(di
 
 // AddPrograms copies the restore programs next to the backups. [Target.TakesPrograms] must be true.
 func (t *Target) AddPrograms() error {
-	_, err := copyPrograms(Programs(), t.Dir())
+	_, err := t.installPrograms(Programs(), t.Dir())
 	return err
 }
 
 // CheckPrograms compares the restore programs at the target with those of this machine, and replaces those that differ.
 // Someone who had the disk could have changed them to steal the next key that is typed, and an old program might not
 // read new backups. It returns a message for the user, or "" if nothing differed. A disk without programs gets them
-// only if it accepts the heirs' sheets.
+// only if it accepts the heirs' sheets. Genuine programs of a later release stay.
 func (t *Target) CheckPrograms() string {
 	from := Programs()
 	dir := t.Dir()
@@ -121,7 +121,7 @@ func (t *Target) checkPrograms(from, dir string) string {
 		}
 	}
 
-	switch changed, err := copyPrograms(from, dir); {
+	switch changed, err := t.installPrograms(from, dir); {
 	case err != nil:
 		return fmt.Sprintf("The restore programs on %q may have been changed, so do not run them. "+
 			"coffer cannot replace them: %v.", t.Name, err)

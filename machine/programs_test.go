@@ -3,6 +3,9 @@ package machine
 import (
 	"testing"
 
+	"go.uber.org/zap"
+
+	"coffer/seal"
 	"coffer/test/testuser"
 )
 
@@ -31,4 +34,38 @@ func TestPlantedPrograms(t *testing.T) {
 		}
 	}
 	testuser.Shell(t, dir, `diff -r -x '*.old' own disk && test $(find disk -name '*.old' | wc -l) = 6`)
+}
+
+// The programs of a later release stay, but only if a holder of the key has installed exactly these.
+func TestNewerProgramsStay(t *testing.T) {
+	keys := seal.NewKey().Keys(seal.NewID())
+	for _, test := range []struct {
+		there, own string
+		keys       *seal.Keys
+		tamper     string
+		stay       bool
+	}{
+		{"1.10.0", "1.9.0", keys, "", true},
+		{"1.0.0", "1.0.0-rc.1", keys, "", true},
+		{"1.0.0-rc.1", "devel", keys, "", true},
+		{"1.0.0~rc.2", "1.0.0", keys, "", false},
+		{"1.0.0", "1.0.0", keys, "", false},
+		{"2.0.0", "1.0.0", seal.NewKey().Keys(seal.NewID()), "", false},
+		{"2.0.0", "1.0.0", keys, "echo steal >disk/restore.sh", false},
+		{"2.0.0", "1.0.0", keys, "echo steal >disk/restore.exe", false},
+		{"2.0.0", "1.0.0", keys, "rm disk/restore.sh", false},
+	} {
+		dir := t.TempDir()
+		testuser.Shell(t, dir, `mkdir -p {own,there}/restore disk
+			for d in own there; do echo $d | tee $d/{restore/Linux-x86_64,restore.sh,"READ ME.txt"}; done`)
+		if _, err := updatePrograms(dir+"/there", dir+"/disk", test.there, test.keys, zap.NewNop()); err != nil {
+			t.Fatal(err)
+		}
+		testuser.Shell(t, dir, test.tamper)
+
+		changed, err := updatePrograms(dir+"/own", dir+"/disk", test.own, keys, zap.NewNop())
+		if err != nil || changed == test.stay || hasContent(dir+"/disk/restore.sh", []byte("there\n")) != test.stay {
+			t.Errorf("%+v: changed is %t, %v", test, changed, err)
+		}
+	}
 }

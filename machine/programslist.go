@@ -1,0 +1,135 @@
+package machine
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"go.uber.org/zap"
+
+	"coffer"
+	"coffer/internal/durable"
+	"coffer/seal"
+)
+
+const (
+	// programsListFile is next to the restore programs, and contains a sealed [programsList].
+	programsListFile = ".programs"
+
+	largestProgramsList = 1 << 20
+	largestProgram      = 256 << 20
+)
+
+// programsList says which release has installed the restore programs of a disk. The version in programsNote cannot
+// replace it, because someone who has changed the programs could raise that version, too.
+type programsList struct {
+	Release string            `json:"release"`
+	Files   map[string]string `json:"files"` // SHA-256 in hex, by relative path
+}
+
+// installPrograms is [updatePrograms] for this release, with the newest key.
+func (t *Target) installPrograms(from, to string) (changed bool, err error) {
+	keys := t.Machine.Ring.State().All()
+	if len(keys) == 0 {
+		return copyPrograms(from, to)
+	}
+	return updatePrograms(from, to, coffer.Version(), keys[0].Repository(t.State().ID), t.Machine.Log)
+}
+
+// updatePrograms is like [copyPrograms], but keeps the unchanged programs of a later release.
+func updatePrograms(from, to, release string, keys *seal.Keys, log *zap.Logger) (changed bool, err error) {
+	found := readProgramsList(to, keys)
+	if slices.Compare(releaseOrder(found.Release), releaseOrder(release)) > 0 && found.describes(to) {
+		return false, nil
+	}
+
+	changed, err = copyPrograms(from, to)
+	if err != nil {
+		return changed, err
+	}
+
+	own := programsList{Release: release, Files: make(map[string]string)}
+	for _, name := range append(programsIn(from), programsNote) {
+		own.Files[name] = programHash(filepath.Join(from, name))
+	}
+	if own.Release == found.Release && maps.Equal(own.Files, found.Files) {
+		return changed, nil
+	}
+
+	// The programs are sound without the list, for example on a read-only disk.
+	if err := own.write(to, keys); err != nil {
+		log.Warn("an older coffer may replace the restore programs", zap.Error(err))
+	}
+	return changed, nil
+}
+
+// readProgramsList returns the list in dir. It is empty unless a holder of keys has written it.
+func readProgramsList(dir string, keys *seal.Keys) (list programsList) {
+	plain, err := keys.Open(programsListFile, readRegular(filepath.Join(dir, programsListFile), largestProgramsList))
+	if err != nil || json.Unmarshal(plain, &list) != nil {
+		return programsList{}
+	}
+	return list
+}
+
+func (l programsList) write(dir string, keys *seal.Keys) error {
+	plain, err := json.Marshal(l)
+	if err != nil {
+		return err
+	}
+	return durable.WriteFile(filepath.Join(dir, programsListFile), keys.Seal(programsListFile, plain), 0o600)
+}
+
+// describes reports whether dir has all files of l, and no other program.
+func (l programsList) describes(dir string) bool {
+	for name, hash := range l.Files {
+		if programHash(filepath.Join(dir, name)) != hash {
+			return false
+		}
+	}
+	return !slices.ContainsFunc(programsIn(dir), func(name string) bool { return l.Files[name] == "" })
+}
+
+func programHash(file string) string {
+	return fmt.Sprintf("%x", sha256.Sum256(readRegular(file, largestProgram)))
+}
+
+// readRegular returns the content of a regular file of at most limit bytes, and otherwise nil.
+func readRegular(file string, limit int64) []byte {
+	info, err := os.Lstat(file)
+	if err != nil || !info.Mode().IsRegular() || info.Size() > limit {
+		return nil
+	}
+	content, err := os.ReadFile(file)
+	if err != nil {
+		return nil
+	}
+	return content
+}
+
+var releasePattern = regexp.MustCompile(`^(\d+)\.(\d+)\.(\d+)(?:[-+~]rc\.(\d+))?`)
+
+// releaseOrder returns numbers by which releases are sorted. A build without a version comes before all releases.
+func releaseOrder(release string) (order []int) {
+	match := releasePattern.FindStringSubmatch(release)
+	if match == nil {
+		return nil
+	}
+
+	for _, digits := range match[1:] {
+		n, err := strconv.Atoi(digits)
+		if err != nil {
+			// A final release has no number of a candidate, and follows all its candidates.
+			n = math.MaxInt
+		}
+		order = append(order, n)
+	}
+	return order
+}
