@@ -73,6 +73,7 @@ var causes = []struct {
 	{upstream.ErrFull, ErrFull},
 	{upstream.ErrDenied, ErrDenied},
 	{upstream.ErrUnavailable, ErrOffline},
+	{report.ErrVersion, ErrFailed},
 	{report.ErrCorrupt, ErrDamaged},
 	{report.ErrNotExist, ErrDamaged},
 	{snapshot.ErrBadSnapshot, ErrDamaged},

@@ -161,8 +161,12 @@ func (c *call) candidates(complete []*snapshot.Snapshot, before time.Time) (all 
 	return all
 }
 
-// isDamage reports whether the content of the drive has caused an error, and not a request or this phone.
+// isDamage reports whether the content of the drive has caused an error, and not a request or this phone. The
+// backup of a newer app is no damage.
 func isDamage(err error) bool {
+	if errors.Is(err, report.ErrVersion) {
+		return false
+	}
 	kinds := []error{snapshot.ErrBadSnapshot, snapshot.ErrRollback, report.ErrNeverSaved, snapshot.ErrBadTombstone}
 	return report.IsLost(err) || slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }

@@ -504,3 +504,22 @@ func TestFolderIsNeitherDatabaseNorLog(t *testing.T) {
 	}
 	must(t, p.say("tuesday"))
 }
+
+// The backup of a newer app is no damage, so AcceptDamage does not fall back to an older one.
+func TestNewerBackup(t *testing.T) {
+	for _, novelty := range []backuptest.Novelty{backuptest.ReadVersion, backuptest.TombstoneForm} {
+		drive := newCloud()
+		old, key := firstPhone(t, drive, nil)
+		last := old.snapshots()[0]
+		must(t, old.do(t.Context(), anyState, func(c *call, ctx context.Context) error {
+			must(t, c.openRepo())
+			_, err := backuptest.WriteNewer(ctx, c.repo, last, novelty)
+			return err
+		}))
+
+		p := unlockedPhone(t, drive.copy(), nil, key)
+		wantCode(t, p.Restore(t.Context(), RestoreOptions{AcceptDamage: true}), ErrFailed, "newer coffer")
+		old.makeUpkeepDue()
+		wantCode(t, old.say("tuesday"), ErrFailed, "newer coffer")
+	}
+}

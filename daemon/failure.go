@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/daemon/internal/upkeep"
 	"coffer/internal/errhint"
 	"coffer/machine/apps"
@@ -25,7 +26,7 @@ type failed struct {
 	Failures int    `json:"failures,omitempty"`
 	Error    string `json:"error,omitempty"` // of the last failure, as the fields below
 	Hint     string `json:"hint,omitempty"`
-	Cause    string `json:"cause,omitempty"` // "access", "full", "read-only", "dump", or "" for any other cause
+	Cause    string `json:"cause,omitempty"` // "access", "full", "read-only", "dump", "newer", or "" for any other
 	Found    bool   `json:"found,omitempty"` // it was a [upkeep.Damage]
 }
 
@@ -47,6 +48,9 @@ func (f *failed) add(err error) time.Duration {
 		f.Cause = "read-only"
 	case errors.Is(err, apps.ErrNoOutput), errors.As(err, new(*backup.ShrunkError)):
 		f.Cause = "dump"
+	case errors.Is(err, report.ErrVersion):
+		f.Cause = "newer"
+		f.Hint = report.UpdateHint
 	}
 
 	// The shift is limited, so that it cannot overflow.

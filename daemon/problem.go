@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/notify"
@@ -66,6 +67,7 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 		if behind {
 			add(p)
 		}
+
 		if x := t.damage(); x != nil {
 			add(Problem{
 				Kind:    "damage",
@@ -73,6 +75,14 @@ func (d *Daemon) problems(st *Status, now time.Time) []Problem {
 				General: "a check found damage",
 				Text:    fmt.Sprintf("Backups on %q are damaged: %s.", t.Name, x.Error),
 				Hint:    x.Hint,
+			})
+		} else if slices.ContainsFunc(t.Tasks, func(x TaskStatus) bool { return x.foundNewer }) {
+			add(Problem{
+				Kind:    "newer",
+				Target:  t.Name,
+				General: "a target has backups of a newer coffer",
+				Text:    fmt.Sprintf("%q has backups of a newer coffer, so it is not checked or cleaned up.", t.Name),
+				Hint:    report.UpdateHint,
 			})
 		} else if i := slices.IndexFunc(t.Tasks, func(x TaskStatus) bool { return x.Error != "" }); i >= 0 && !behind {
 			// Without its tasks, a target fills up, damage goes unnoticed, and object locks end.

@@ -270,6 +270,7 @@ type TaskStatus struct {
 	Hint    string    `json:"hint,omitempty"`
 
 	foundDamage bool
+	foundNewer  bool // the target has backups of a newer coffer
 }
 
 func (t *target) taskStatus() []TaskStatus {
@@ -289,6 +290,7 @@ func (t *target) taskStatus() []TaskStatus {
 			Error:       r.Error,
 			Hint:        r.Hint,
 			foundDamage: r.Found,
+			foundNewer:  r.Cause == "newer",
 		}
 		if !s.Running {
 			s.Next = time.Now().Round(0).Add(max(max(r.Due, settled)-t.daemon.clock(), 0))

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"coffer/backup/report"
 	"coffer/daemon/internal/upkeep"
 	"coffer/internal/errhint"
 )
@@ -378,6 +379,22 @@ func TestFailedTaskRests(t *testing.T) {
 		}
 		if waited := c.at[1].Sub(c.at[0]); waited < rest {
 			t.Errorf("the check ran again after %v", waited)
+		}
+	})
+}
+
+// The backups of a newer coffer cost the tick at once, and are not called damaged.
+func TestTaskFindsNewer(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		c := &counted{fault: report.ErrVersion}
+		b := begin(t, state, withTask(c, newMachineClock(), week))
+		for c.runs() < 2 {
+			time.Sleep(time.Minute)
+		}
+
+		found := b.Status().Problems
+		if len(found) != 1 || found[0].Kind != "newer" || found[0].Minor {
+			t.Errorf("got %+v", found)
 		}
 	})
 }

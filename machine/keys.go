@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/keyring"
 	"coffer/seal"
@@ -125,9 +126,12 @@ func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 	// A key between the newest one and the key in use is given up. So is the newest key if it has no room.
 	for i := range using {
 		if i > 0 || !room {
-			err = errors.Join(err, repos[i].Delete(ctx, own[i], func(s *snapshot.Snapshot) bool {
-				return s.Incomplete
-			}))
+			deleteErr := repos[i].Delete(ctx, own[i], func(s *snapshot.Snapshot) bool { return s.Incomplete })
+
+			// Next to the backups of a newer coffer, the checkpoints stay.
+			if !errors.Is(deleteErr, report.ErrVersion) {
+				err = errors.Join(err, deleteErr)
+			}
 		}
 	}
 	return err

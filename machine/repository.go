@@ -9,6 +9,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/internal/errhint"
 	"coffer/internal/telemetry"
 	"coffer/seal"
 	"coffer/upstream"
@@ -23,6 +24,21 @@ type Repository struct {
 	ReadOnly bool   // the key belongs to another machine
 	ID       seal.ID
 	Age      int // of the key; 0 is the newest
+}
+
+// Retired reports whether a newer key has replaced the key of r, and no backups go to r. A thief may have this key, so
+// objects of a "newer coffer" in r must not stop the work in other repositories.
+func (r *Repository) Retired() bool { return r.Age > 0 && !r.InUse }
+
+// Explain adds the name of r to the error of a command that checks r, or deletes from it.
+func (r *Repository) Explain(err error) error {
+	if !errors.Is(err, report.ErrVersion) {
+		return fmt.Errorf("%s: %w", r.Name, err)
+	}
+
+	text := fmt.Sprintf("%q has backups of a newer coffer. Nothing was deleted", r.Name)
+	hint := fmt.Sprintf("%s\nDetails: %v", report.UpdateHint, err)
+	return errhint.With(errhint.Reword(report.ErrVersion, text), hint)
 }
 
 // NewKeyName returns the name of the repository of a new key at a target, until backups go only there.

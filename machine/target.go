@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
@@ -399,6 +400,8 @@ func (t *Target) Explain(err error) error {
 	case (errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, syscall.EROFS)) && t.Unplugged():
 		// The file system of a pulled disk becomes read-only, like that of a failing one.
 		return t.Away()
+	case errors.Is(err, report.ErrVersion):
+		return errhint.With(err, report.UpdateHint)
 	case errors.Is(err, snapshot.ErrUnconfirmed):
 		return errhint.With(err, "Repair the target: coffer check --repair")
 	case t.Kind() == "folder" && (errors.Is(err, ErrOtherTarget) || isMissingFolder(err)):

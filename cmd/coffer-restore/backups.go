@@ -45,12 +45,15 @@ type contents struct {
 	saved []savedFolder
 	gaps  []choose.Gap
 	lost  []lostFiles
+
+	outdated bool // a snapshot with the newest key needs a newer coffer
 }
 
 // openBackups chooses the present backup of each folder that keys open on the disk b, and finds the files of large
 // losses. Damage to other backups becomes a gap. It returns an error only if no backup is usable.
 func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (contents, error) {
 	var list []savedFolder
+	outdated := false
 
 	// The search for lost files needs all backups with all keys, and the repository of each.
 	var sides []loss.Side
@@ -67,11 +70,17 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 
 		all, err := repo.Snapshots(ctx)
 		problem = errors.Join(problem, err)
+
+		// An object with an older key may come from a thief, so it does not make the files with a newer key old.
+		outdated = outdated || (len(list) == 0 && errors.Is(err, report.ErrVersion))
 		list = addOlderKey(list, presentFolders(repo, all))
 		for _, s := range all {
 			sides = append(sides, repo.Side(s))
 			repos[s] = repo
 		}
+	}
+	if len(list) == 0 && outdated {
+		return contents{}, errors.New("these backups need a newer coffer")
 	}
 	if len(list) == 0 {
 		return contents{}, cmp.Or(problem, errors.New("there are no backups yet"))
@@ -80,7 +89,11 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 	numberCollidingMachines(list)
 	c := plan(ctx, list)
 	c.findLost(ctx, sides, repos)
-	if problem != nil {
+	c.outdated = outdated
+	if errors.Is(problem, report.ErrVersion) {
+		text := fmt.Sprintf("Some backups here need a newer coffer, so files may be old or missing: %v.", problem)
+		c.addGap(report.NewerFormat, text)
+	} else if problem != nil {
 		text := fmt.Sprintf("Some backups on this disk are damaged, so files may be old or missing: %v.", problem)
 		c.addGap(report.Damage, text)
 	}

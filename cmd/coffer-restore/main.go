@@ -167,6 +167,10 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) error {
 		return err
 	}
 
+	if all.outdated {
+		err := errors.New("these are older files. The newest backup needs a newer coffer")
+		return errhint.With(err, fmt.Sprintf("The older files are in %s.", to))
+	}
 	if failed > 0 {
 		return fmt.Errorf("%s could not be restored; the others are in %s", human.Count(failed, "file"), to)
 	}

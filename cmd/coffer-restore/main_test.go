@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/backuptest"
 	"coffer/backup/snapshot"
 	"coffer/keyring"
 	"coffer/seal"
@@ -392,4 +393,23 @@ func TestFolderInsideThatOfSuccessor(t *testing.T) {
 			t.Errorf("%s: got %q, %v, want %q", file, got, err, want)
 		}
 	}
+}
+
+func TestNewerSnapshot(t *testing.T) {
+	disk, files, to := t.TempDir(), t.TempDir(), t.TempDir()
+	repo, key := newRepository(t, disk)
+	testfiles.Write(t, files, "key", []byte(keyring.PaperText(key)))
+	old, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: "files", Path: files, Host: "vm"})
+	testfiles.Must(t, err)
+	_, err = backuptest.WriteNewer(t.Context(), repo, old, backuptest.ReadVersion)
+	testfiles.Must(t, err)
+
+	paper := filepath.Join(files, "key")
+	out, _, status := testuser.New(t).Run("coffer-restore", "-from", disk, "-paper-key", paper, to)
+	const want = "✗ These are older files. The newest backup needs a newer coffer."
+	if status != 1 || !strings.Contains(out, want) || strings.Contains(out, "✓") || strings.Contains(out, "damaged") {
+		t.Errorf("status %d:\n%s", status, out)
+	}
+	_, err = os.Stat(filepath.Join(to, "vm", files, "key"))
+	testfiles.Must(t, err)
 }

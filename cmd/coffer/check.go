@@ -199,7 +199,7 @@ func (a *app) checkRepository(
 	// Stop the bar first, because it would overwrite the result.
 	meter.stop()
 	if err != nil {
-		return result, fmt.Errorf("%s: %w", repo.Name, err)
+		return result, repo.Explain(err)
 	}
 	result.Report = &report
 

@@ -93,11 +93,13 @@ func outcomeAfter(err error) outcome {
 	return outcomeOf(gaps)
 }
 
-// gapOf describes an error as a gap. An error that means damage gets the kind [report.Damage] instead of kind.
+// gapOf describes an error as a gap. Damage and the backups of a newer coffer have their own kinds.
 func gapOf(kind string, err error) report.Gap {
 	code, remedy := explain(err)
 	if code == exitDamaged {
 		kind = report.Damage
+	} else if errors.Is(err, report.ErrVersion) {
+		kind = report.NewerFormat
 	}
 	return report.Gap{Kind: kind, Text: human.Sentence(err.Error()), Hint: remedy}
 }

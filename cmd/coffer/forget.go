@@ -171,7 +171,7 @@ func (a *app) forgetAt(
 		}
 	default:
 		for _, repo := range repos {
-			err = errors.Join(err, a.forgetIn(ctx, m, repo, nil, f, &r))
+			err = errors.Join(err, a.excuseRetired(repo, a.forgetIn(ctx, m, repo, nil, f, &r)))
 		}
 	}
 	r.Target = t.Name
@@ -206,6 +206,15 @@ func (a *app) forgetAt(
 	return r, err
 }
 
+// excuseRetired returns err, but only warns if a retired repository has backups of a newer coffer.
+func (a *app) excuseRetired(repo *machine.Repository, err error) error {
+	if repo.Retired() && errors.Is(err, report.ErrVersion) {
+		a.note("! %q is left alone, because it has backups of a newer coffer.", repo.Name)
+		return nil
+	}
+	return err
+}
+
 // pruneNow frees the space of deleted backups in repos. It returns the freed bytes, also after an error.
 func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.Repository) (int64, error) {
 	var freed int64
@@ -227,8 +236,8 @@ func (a *app) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.
 		if deleted := checkup.Deleted(t); errors.Is(err, maintenance.ErrDeleted) && len(deleted) > 0 {
 			err = hint(fmt.Errorf("no space was freed, because %s", deleted[0].Text), deleted[0].Fix)
 		}
-		if err != nil {
-			return freed, fmt.Errorf("%s: %w", repo.Name, err)
+		if a.excuseRetired(repo, err) != nil {
+			return freed, repo.Explain(err)
 		}
 		freed += report.RemovedBytes
 	}
@@ -243,8 +252,8 @@ func (a *app) adviseDeletion(ctx context.Context, t *machine.Target, repos []*ma
 	var costs []machine.Cost
 	for _, repo := range repos {
 		more, err := t.Machine.Costliest(ctx, repo, advisedDeletions)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", repo.Name, err)
+		if a.excuseRetired(repo, err) != nil {
+			return nil, repo.Explain(err)
 		}
 		costs = append(costs, more...)
 	}
@@ -328,7 +337,7 @@ func (a *app) forgetIn(
 
 	report, err := repo.Forget(ctx, o)
 	if err != nil {
-		return fmt.Errorf("%s: %w", repo.Name, err)
+		return repo.Explain(err)
 	}
 
 	r.Kept += len(report.Kept)

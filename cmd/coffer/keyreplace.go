@@ -359,7 +359,7 @@ func (a *app) forgetOldKey(ctx context.Context, t *machine.Target, f *forgetFlag
 			}
 		}
 		if err := old.Forget(ctx); err != nil {
-			return r, fmt.Errorf("%s: %w", t.Name, err)
+			return r, err
 		}
 		if !f.freeNow {
 			a.done("%s deleted from %q. The space is free within three days.", count, t.Name)

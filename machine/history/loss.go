@@ -88,8 +88,8 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 	}
 
 	found, err := loss.Find(ctx, q)
-	if errors.Is(err, report.ErrCorrupt) || errors.Is(err, report.ErrNotExist) {
-		return found, []report.Gap{damage("Some lost files of "+l.Source+" cannot be listed", err)}, nil
+	if report.IsLost(err) || errors.Is(err, report.ErrVersion) {
+		return found, []report.Gap{unreadable("Some lost files of "+l.Source+" cannot be listed", err)}, nil
 	}
 	if err != nil {
 		return found, nil, fmt.Errorf("listing the lost files of %s: %w", l.Source, err)
@@ -150,8 +150,8 @@ func (h *History) hiddenByDamage(l lossOf, found loss.Found) []report.Gap {
 	}
 
 	for _, problem := range h.problems {
-		if snapshot.MayHide(problem, found.LastGood.Snapshot) {
-			return []report.Gap{damage("Some lost files of "+l.Source+" cannot be listed", problem)}
+		if h.mayHide(problem, found.LastGood.Snapshot) {
+			return []report.Gap{unreadable("Some lost files of "+l.Source+" cannot be listed", problem)}
 		}
 	}
 	return nil

@@ -266,6 +266,9 @@ func unreadGap(name string, err error, hint string) report.Gap {
 	switch {
 	case errors.Is(err, upstream.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
 		gap.Text = fmt.Sprintf("%q does not answer, and may have newer backups.", name)
+	case errors.Is(err, report.ErrVersion):
+		gap.Kind = report.NewerFormat
+		gap.Hint = report.UpdateHint
 	case !machine.Unreadable(err):
 		gap.Kind = report.Damage
 	}

@@ -6,6 +6,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
@@ -120,6 +122,12 @@ func forEachRepo(ctx context.Context, repos []*machine.Repository, inUse, others
 			_, stepErr = others(ctx, r.Repo)
 		}
 
+		// A failed check would be repeated, so the other repositories would never get to their next part.
+		if r.Retired() && errors.Is(stepErr, report.ErrVersion) {
+			result += "; the backups with an old key need a newer coffer"
+			continue
+		}
+
 		// A failure in one repository must not hide damage in another.
 		if err == nil || errors.As(stepErr, new(Damage)) {
 			err = stepErr
@@ -140,7 +148,9 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		}
 		r, err := repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep, Source: folder.Name, Pins: pins})
 		if err != nil {
-			return "", fmt.Errorf("forgetting old backups of %s: %w", folder.Name, err)
+			// A thief can cause this error, so it must not end the object locks.
+			relockErr := repo.Relock(ctx)
+			return "", fmt.Errorf("forgetting old backups of %s: %w", folder.Name, cmp.Or(relockErr, err))
 		}
 		forgotten += len(r.Removed)
 	}

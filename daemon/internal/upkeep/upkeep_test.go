@@ -17,6 +17,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
@@ -386,5 +387,20 @@ func TestCompareNoticesWrongMetadata(t *testing.T) {
 		if (err == nil) != (wrong == "nothing") {
 			t.Errorf("%s is wrong: got %v", wrong, err)
 		}
+	}
+}
+
+// A thief with an old key cannot make a task fail with objects that look newer.
+func TestNewerWithOldKey(t *testing.T) {
+	works := func(context.Context, *backup.Repo) (string, error) { return "done", nil }
+	newer := func(context.Context, *backup.Repo) (string, error) { return "", report.ErrVersion }
+	repos := []*machine.Repository{{InUse: true}, {Age: 1}}
+
+	text, err := forEachRepo(t.Context(), repos, works, newer)
+	if err != nil || !strings.Contains(text, "newer coffer") {
+		t.Errorf("with the old key: %q, %v", text, err)
+	}
+	if _, err := forEachRepo(t.Context(), repos, newer, works); !errors.Is(err, report.ErrVersion) {
+		t.Errorf("with the key in use: %v", err)
 	}
 }

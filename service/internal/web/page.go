@@ -216,6 +216,8 @@ func explain(err error) *pageError {
 		}
 	case errhint.Of(err) != "":
 		return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), errhint.Of(err)}
+	case errors.Is(err, report.ErrVersion):
+		return &pageError{http.StatusUnprocessableEntity, "A newer coffer has made this backup.", report.UpdateHint}
 	case errors.Is(err, report.ErrNeverSaved):
 		return &pageError{
 			status: http.StatusNotFound,
