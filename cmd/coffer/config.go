@@ -27,28 +27,16 @@ func (a *app) configCommand() *cobra.Command {
 	return cmd
 }
 
-// watchSettings returns a function that says how the settings file has changed since the call. It names the file unless
-// it is the usual one. Otherwise, a forgotten $COFFER_CONFIG would hide that a change does not reach the service.
+// watchSettings returns a function that names the settings file if it has changed since the call, unless it is the
+// usual one. Otherwise, a forgotten $COFFER_CONFIG would hide that a change does not reach the service.
 func (a *app) watchSettings() func() {
 	file := absolute(a.configFile)
 
-	// changed reads a file now, and returns a function that reports whether its content differs later.
-	changed := func(file string) func() bool {
-		// A missing file counts as empty.
-		before, _ := os.ReadFile(file)
-		return func() bool {
-			after, _ := os.ReadFile(file)
-			return !bytes.Equal(before, after)
-		}
-	}
-	settings := changed(file)
-	comments := changed(config.CommentsFile(file))
-
+	// A missing file counts as empty.
+	before, _ := os.ReadFile(file)
 	return func() {
-		if comments() {
-			a.note("! coffer has rewritten the settings. Your comments are now in %s.",
-				shellPath(config.CommentsFile(file)))
-		} else if file != config.UsualFile() && settings() {
+		after, _ := os.ReadFile(file)
+		if file != config.UsualFile() && !bytes.Equal(before, after) {
 			a.note("  Changed %s.", config.FolderName(file))
 		}
 	}

@@ -137,19 +137,19 @@ func TestUnusualSettings(t *testing.T) {
 	}
 }
 
-// A command that removes the comments from the settings says where they are now.
+// Comments and order survive commands, and a recovery from the second target.
 func TestCommentsInSettings(t *testing.T) {
+	const file = ".config/coffer/coffer.toml"
 	p := ready(t)
-	testuser.Shell(t, p.home, "echo '# mine' >>.config/coffer/coffer.toml")
+	p.Append(file, "\n[log] # mine\nlevel = \"warn\"\n\n[keep]\nall = true\n")
+	p.addSecond()
+	p.run(exitOK, "skip", "*.iso")
 	p.run(exitOK, "backup")
-	const moved = "now in ~/.config/coffer/coffer.toml.comments."
-	if got := newPerson(t).run(exitOK, "recover", "--yes", "--target", p.path("target"), "--paper-key", p.home+".key"); !strings.Contains(got, moved) {
-		t.Error(got)
-	}
-	for _, want := range []bool{true, false} {
-		if got := p.run(exitOK, "skip", "*.iso"); strings.Contains(got, moved) != want {
-			t.Error(got)
-		}
+
+	next := newPerson(t)
+	next.run(exitOK, "recover", "--yes", "--target", p.path("second"), "--paper-key", p.home+".key")
+	if got := next.Read(file); got != p.Read(file) || !strings.Contains(got, "[log] # mine") {
+		t.Errorf("%s\nbecame\n%s", p.Read(file), got)
 	}
 }
 

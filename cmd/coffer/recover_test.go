@@ -92,7 +92,7 @@ func TestRecoverFromNewestDisk(t *testing.T) {
 	if got := p.Read("letter"); got != "june" {
 		t.Errorf("the letter is that of %s", got)
 	}
-	p.sees("Newer disk …\nDrawer disk …", "target")
+	p.sees("Drawer disk …\nNewer disk …", "target")
 }
 
 // The user names an old copy of a target. Its settings lead to the original.

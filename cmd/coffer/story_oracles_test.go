@@ -691,3 +691,19 @@ func (w *world) judgeRecoveryAfterTick(r reply) {
 		}
 	}
 }
+
+// ownersLine begins the settings of each story. It sets a default, so no encoder would write it.
+const ownersLine = "vault.card_apart = false # the owner's comment\n"
+
+// judgeComment complains if a command has changed or moved the owner's line in a settings file.
+func (w *world) judgeComment(r reply, file string) {
+	text, err := os.ReadFile(file)
+	if r.name == "setup" || errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+
+	w.must(err)
+	if !strings.HasPrefix(string(text), ownersLine) {
+		w.complain("after "+r.name+", the comment in the settings is lost", "%s", text)
+	}
+}

@@ -253,6 +253,7 @@ func (w *world) coffer(args ...string) reply {
 
 	r := reply{name: args[0], status: status, stdout: stdout.String(), stderr: stderr.String()}
 	fmt.Fprintf(w.transcript, "$ coffer %s\n%s[status %d]\n", strings.Join(args, " "), r, status)
+	w.judgeComment(r, a.configFile)
 	w.sleep(0)
 	return r
 }
@@ -496,6 +497,9 @@ func (w *world) begin() {
 	w.pc.paper = w.papers[0]
 	w.mustType("setup", "--yes", "--folder", "~/docs", "--folder", "~/pics", "--target", w.path("media", first.name), "--paper-key", w.papers[0])
 
+	text, err := os.ReadFile(w.pc.settingsFile())
+	w.must(err)
+	w.must(os.WriteFile(w.pc.settingsFile(), append([]byte(ownersLine), text...), 0o600))
 	w.must(config.Edit(w.pc.settingsFile(), func(u *config.User) {
 		u.Metrics.Listen = metricsAddress
 		for i, folder := range []string{docs, pics} {

@@ -17,15 +17,12 @@ import (
 )
 
 // heading begins each settings file that coffer writes.
-const heading = `# The settings of coffer. "man coffer.toml" explains them. You may edit this file.
-# When a command or the page rewrites it, your comments move to a copy: *` + commentsSuffix + "\n\n"
+const heading = `# The settings of coffer. "man coffer.toml" explains them. You may edit this file.` + "\n\n"
 
-const commentsSuffix = ".comments"
-
-// Edit lets change modify the settings in file, and rewrites the file. change gets no defaults, but the folders have
-// their names. If the result is invalid, the file stays as it is. Concurrent calls wait for each other.
+// Edit lets change modify the settings in file. change gets no defaults, but the folders have their names.
+// If the result is invalid, the file stays as it is. Concurrent calls wait for each other.
 //
-// The new file has no comments of the user, so Edit first calls [SaveComments].
+// Comments, order and unchanged lines stay.
 func Edit(file string, change func(*User)) error {
 	unlock, err := flock.Lock(filepath.Join(filepath.Dir(file), ".coffer.lock"))
 	if err != nil {
@@ -66,40 +63,21 @@ func Edit(file string, change func(*User)) error {
 	if _, err := u.Completed(d.dir); err != nil {
 		return err
 	}
-	if err := SaveComments(file, d.text); err != nil {
+	return WriteLike(file, d.text, u)
+}
+
+// WriteLike writes u to file, with the comments and the order of an earlier text, which may be empty. Settings in text
+// that this version does not know become comments.
+func WriteLike(file, text string, u *User) error {
+	if text == "" {
+		return WriteUser(file, u)
+	}
+
+	text, err := patch(strings.TrimPrefix(text, byteOrderMark), u)
+	if err != nil {
 		return err
 	}
-	return WriteUser(file, u)
-}
-
-// HasComments reports whether the user may have written comments into the text of a settings file.
-func HasComments(text string) bool {
-	u, err := ParseUser(text)
-	if err != nil {
-		return false
-	}
-
-	// Values may contain "#", too.
-	plain, _ := u.Encode()
-	return strings.Count(strings.TrimPrefix(text, heading), "#") > strings.Count(plain, "#")
-}
-
-// CommentsFile returns the file for earlier versions of a settings file that have comments.
-func CommentsFile(file string) string { return file + commentsSuffix }
-
-// SaveComments adds text, a version of the settings in file, to the top of [CommentsFile] if it has comments.
-func SaveComments(file, text string) error {
-	if !HasComments(text) {
-		return nil
-	}
-
-	older, err := os.ReadFile(CommentsFile(file))
-	if err == nil {
-		text += "\n########## An earlier version:\n" + string(older)
-	} else if !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("saving your comments: %w", err)
-	}
-	return writeFile(CommentsFile(file), text)
+	return writeFile(file, text)
 }
 
 // WriteUser writes u to file, without empty values. It replaces an existing file.

@@ -56,22 +56,6 @@ func TestEditKeepsValues(t *testing.T) {
 	}
 }
 
-// Each version with comments is saved, and no other one.
-func TestEditSavesComments(t *testing.T) {
-	const first = "# why\n" + minimal
-	file := write(t, first)
-	for i, comment := range []string{"", "", "# later\n"} {
-		err := os.WriteFile(file, []byte(content(file)+comment), 0o600)
-		if err := errors.Join(err, Add(file, &User{Folders: []Folder{{Path: fmt.Sprint("/#", i)}}})); err != nil {
-			t.Fatal(err)
-		}
-	}
-	got := content(CommentsFile(file))
-	if !strings.HasSuffix(got, first) || !strings.Contains(got, "# later") || strings.Count(got, "[[target]]") != 2 {
-		t.Error(got)
-	}
-}
-
 // If the result would be invalid, the file does not change.
 func TestEditRefuses(t *testing.T) {
 	const text = minimal + "[[target]]\nname = 'b'\npath = '/b'\n[[folder]]\npath = '/a'\n[s3]\nlisten = '127.0.0.1:1'\n"
@@ -98,7 +82,7 @@ func TestEditAsRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	want, _ := durable.OtherOwner(dir)
-	for _, name := range []string{file, CommentsFile(file), filepath.Join(dir, ".coffer.lock")} {
+	for _, name := range []string{file, filepath.Join(dir, ".coffer.lock")} {
 		if got, _ := durable.OtherOwner(name); got != want {
 			t.Errorf("%s belongs to user %d", name, got)
 		}

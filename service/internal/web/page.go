@@ -58,9 +58,7 @@ func (s section) Has(view *url.URL) bool {
 
 // messages are the texts above a view after a redirect. The address contains the key of the text.
 var messages = map[string]string{
-	"saved": "Your settings are saved.",
-	"comments": "Your settings are saved. " +
-		"The version with your comments is now in a file next to them that ends with .comments.",
+	"saved":    "Your settings are saved.",
 	"folder":   "The folder is backed up from now on.",
 	"stopped":  "The folder is no longer backed up. Its backups stay.",
 	"removed":  "The target is no longer used. Its backups stay.",

@@ -34,14 +34,9 @@ func (w *Web) edit(fn change, next string) handler {
 		ctx, cancel := context.WithTimeout(r.Context(), viewTimeout)
 		defer cancel()
 		m := w.config.Machine()
-		next := next
 		witness := &witness{service: w.config.Service, targets: fingerprintTargets(m.File)}
 		defer witness.checkTargets()
 
-		// The change drops the user's comments from the file, so the next view says where they are kept.
-		if text, _ := os.ReadFile(m.File); config.HasComments(string(text)) {
-			next = "/settings?done=comments"
-		}
 		return w.do(func(r *http.Request) error { return w.reload(fn(r, m)) }, next)(rw, r.WithContext(ctx))
 	}
 }

@@ -1,0 +1,376 @@
+package config
+
+import (
+	"errors"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pelletier/go-toml/v2"
+	"github.com/pelletier/go-toml/v2/unstable"
+)
+
+// patch changes the text of a settings file until it means want. It changes only the lines that differ, and never
+// deletes a comment. Settings that this version does not know become comments.
+//
+// The result is parsed and compared with want. If it differs, all of text becomes a comment above the new settings.
+func patch(text string, want *User) (string, error) {
+	wanted, err := want.Encode()
+	if err != nil {
+		return "", err
+	}
+
+	known := disableUnknown(text)
+	have, present, err := normalize(known)
+	if err != nil {
+		return "", err
+	}
+
+	// Lines end with "\r\n" on Windows.
+	newline := "\n"
+	if n := strings.Count(known, "\r\n"); n > 0 && n == strings.Count(known, "\n") {
+		newline = "\r\n"
+	}
+	file := parseLines(strings.ReplaceAll(known, newline, "\n"), have)
+	goal := parseLines(wanted, want)
+	file = file.update(parseLines(present, have), goal).addMissing(goal)
+	result := strings.ReplaceAll(file.String(), "\n", newline)
+
+	if _, meaning, err := normalize(result); err != nil || meaning != wanted {
+		return commentOut(text) + "\n" + wanted, nil
+	}
+	return result, nil
+}
+
+// normalize parses a text. It also returns the form that all texts with the same meaning have in common.
+func normalize(text string) (u *User, normal string, err error) {
+	if u, err = ParseUser(text); err != nil {
+		return nil, "", err
+	}
+	normal, err = u.Encode()
+	return u, normal, err
+}
+
+// disableUnknown turns the lines and tables with unknown settings into comments.
+func disableUnknown(text string) string {
+	u := new(User)
+	err := toml.NewDecoder(strings.NewReader(text)).DisallowUnknownFields().Decode(u)
+	unknown, found := errors.AsType[*toml.StrictMissingError](err)
+	if !found {
+		return text
+	}
+
+	file := parseLines(text, u)
+	row := 1
+	inUnknownTable := false
+	for i, l := range file {
+		next := row + strings.Count(l.text, "\n")
+		isUnknown := slices.ContainsFunc(unknown.Errors, func(e toml.DecodeError) bool {
+			at, _ := e.Position()
+			return row <= at && at < next
+		})
+		row = next
+
+		if l.isHeader() {
+			inUnknownTable = isUnknown
+		}
+		if isUnknown || inUnknownTable {
+			file[i].text = commentOut(l.text)
+		}
+	}
+	return file.String()
+}
+
+// setLine matches each line that is neither empty nor a comment.
+var setLine = regexp.MustCompile(`(?m)^[ \t]*[^#\s]`)
+
+func commentOut(text string) string { return setLine.ReplaceAllString(text, "#$0") }
+
+// keyPath names a setting or a table, such as {"target", "Backup", "lock", "days"}. See [User.elementName].
+type keyPath []string
+
+// within reports whether p is outer, or is inside it.
+func (p keyPath) within(outer keyPath) bool {
+	return len(p) >= len(outer) && slices.Equal(p[:len(outer)], outer)
+}
+
+// elementName identifies a table of an array, so that it keeps its lines when another table is removed.
+func (u *User) elementName(array string, i int) string {
+	switch array {
+	case "folder":
+		return u.Folders[i].Path + u.Folders[i].Bucket
+	case "target":
+		return u.Targets[i].Name
+	case "s3.key":
+		return u.S3.Keys[i].AccessKey
+	}
+	return strconv.Itoa(i)
+}
+
+// line is a header, a setting, a comment or an empty line. A setting may continue over several lines of the file.
+type line struct {
+	text  string        // ends with "\n"
+	kind  unstable.Kind // KeyValue, Table or ArrayTable; otherwise, the other fields are empty
+	path  keyPath
+	table keyPath // of the last header, up to this line
+	value span
+	items []item // of a list of strings
+}
+
+// span is a part of the text of a line, in bytes.
+type span struct{ from, to int }
+
+// item is a string in a list.
+type item struct {
+	span
+	decoded string
+}
+
+func (l line) part(s span) string { return l.text[s.from:s.to] }
+func (l line) isHeader() bool     { return l.kind == unstable.Table || l.kind == unstable.ArrayTable }
+func (l line) isEmpty() bool      { return strings.TrimSpace(l.text) == "" }
+
+// lines is a settings file.
+type lines []line
+
+func (file lines) String() string {
+	var b strings.Builder
+	for _, l := range file {
+		b.WriteString(l.text)
+	}
+	return b.String()
+}
+
+// parseLines splits a valid text. u is its meaning.
+func parseLines(text string, u *User) (file lines) {
+	if !strings.HasSuffix(text, "\n") {
+		text += "\n"
+	}
+
+	var p unstable.Parser
+	p.Reset([]byte(text))
+	counts := make(map[string]int) // number of tables in each array so far
+	var table keyPath
+	done := 0
+	for p.NextExpression() {
+		e := p.Expression()
+		l := line{kind: e.Kind}
+		if !l.isHeader() {
+			l.path = slices.Clone(table)
+		}
+
+		keyEnd := 0
+		for key := e.Key(); key.Next(); {
+			keyEnd = spanOf(key.Node(), 0).to
+
+			// The decoder ignores the case of keys.
+			l.path = append(l.path, strings.ToLower(string(key.Node().Data)))
+			array := strings.Join(l.path, ".")
+			if e.Kind == unstable.ArrayTable && key.IsLast() {
+				counts[array]++
+			}
+			if n := counts[array]; n > 0 {
+				l.path = append(l.path, u.elementName(array, n-1))
+			}
+		}
+
+		begin := strings.LastIndexByte(text[:keyEnd], '\n') + 1
+		if l.isHeader() {
+			table = l.path
+		} else {
+			l.value.from = len(text) - len(strings.TrimLeft(text[keyEnd:], " \t=")) - begin
+			l.value.to = spanOf(e, begin).to
+			l.items = itemsOf(e.Value(), begin)
+		}
+
+		file = append(file, plainLines(text[done:begin])...)
+		done = begin + l.value.to
+		done += strings.IndexByte(text[done:], '\n') + 1
+		l.text = text[begin:done]
+		l.table = table
+		file = append(file, l)
+	}
+	return append(file, plainLines(text[done:])...)
+}
+
+// spanOf returns the place of a node, counted from the offset begin.
+func spanOf(n *unstable.Node, begin int) span {
+	from := int(n.Raw.Offset) - begin
+	return span{from, from + int(n.Raw.Length)}
+}
+
+func itemsOf(value *unstable.Node, begin int) (all []item) {
+	for child := value.Children(); child.Next(); {
+		if n := child.Node(); n.Kind == unstable.String {
+			all = append(all, item{spanOf(n, begin), string(n.Data)})
+		}
+	}
+	return all
+}
+
+// plainLines splits comments and empty lines.
+func plainLines(text string) (all lines) {
+	for one := range strings.Lines(text) {
+		all = append(all, line{text: one})
+	}
+	return all
+}
+
+// at returns the lines of a setting or a table.
+func (file lines) at(path keyPath) lines {
+	return slices.DeleteFunc(slices.Clone(file), func(l line) bool { return !l.path.within(path) })
+}
+
+// last returns the index of the last header or setting that fits, or -1.
+func (file lines) last(fits func(line) bool) int {
+	for i, l := range slices.Backward(file) {
+		if l.path != nil && fits(l) {
+			return i
+		}
+	}
+	return -1
+}
+
+// update changes or removes the lines whose meaning differs between have and want, which [User.Encode] has written. It
+// removes a changed inline table completely, so that [lines.addMissing] writes it as a section.
+func (file lines) update(have, want lines) (result lines) {
+	var removed []keyPath
+	for i, l := range file {
+		wanted := want.at(l.path)
+		changed := l.path != nil && have.at(l.path).String() != wanted.String()
+		becomesSection := !l.isHeader() && slices.ContainsFunc(wanted, line.isHeader)
+		if changed && (len(wanted) == 0 || becomesSection) {
+			removed = append(removed, l.path)
+		}
+
+		isRemoved := slices.ContainsFunc(removed, l.path.within)
+		switch {
+		case isRemoved && file.hasCommentNear(i):
+			// Otherwise, the comment would seem to describe other lines.
+			result = append(result, line{text: commentOut(l.text)})
+		case isRemoved:
+			if n := len(result); l.isHeader() && n > 0 && result[n-1].isEmpty() {
+				result = result[:n-1]
+			}
+		case changed && !l.isHeader():
+			l.text = l.text[:l.value.from] + l.newValue(wanted[0]) + l.text[l.value.to:]
+			result = append(result, l)
+		default:
+			result = append(result, l)
+		}
+	}
+	return result
+}
+
+// hasCommentNear reports whether the paragraph around line i may have a comment.
+func (file lines) hasCommentNear(i int) bool {
+	from, to := i, i
+	for from > 0 && !file[from-1].isEmpty() {
+		from--
+	}
+	for to < len(file) && !file[to].isEmpty() {
+		to++
+	}
+	return strings.Contains(file[from:to].String(), "#")
+}
+
+// commaOrComment matches the parts between the items of a list that are no spaces.
+var commaOrComment = regexp.MustCompile(`,|(#.*)`)
+
+// newValue returns the text for the value of want. A list with several lines keeps its layout and its comments.
+func (l line) newValue(want line) string {
+	old := l.part(l.value)
+	if old[0] != '[' || !strings.Contains(old, "\n") {
+		return want.part(want.value)
+	}
+
+	// Each item that stays gets a new comma.
+	between := func(from, to int) string { return commaOrComment.ReplaceAllString(l.text[from:to], "$1") }
+	text := ""
+	indent := "  "
+	done := l.value.from
+	missing := want.items
+	for _, it := range l.items {
+		space := between(done, it.from)
+		if i := strings.LastIndexByte(space, '\n'); i >= 0 {
+			indent = space[i+1:]
+		}
+		text += space
+		done = it.to
+
+		if len(missing) > 0 && missing[0].decoded == it.decoded {
+			text += l.part(it.span) + ","
+			missing = missing[1:]
+		} else if endsLine := strings.TrimLeft(l.text[done:], ", \t")[0] == '\n'; endsLine {
+			text = strings.TrimSuffix(text, "\n"+indent)
+		}
+	}
+
+	text = strings.TrimSpace(text + between(done, l.value.to-1))
+	for _, it := range missing {
+		text += "\n" + indent + want.part(it.span) + ","
+	}
+	return text + "\n]"
+}
+
+// addMissing inserts the lines of want that file lacks.
+func (file lines) addMissing(want lines) lines {
+	var header line
+	for _, w := range want {
+		if w.isHeader() {
+			header = w
+		}
+		hasIt := func(l line) bool { return slices.Equal(l.path, w.path) || (!l.isHeader() && w.path.within(l.path)) }
+		switch {
+		case file.last(hasIt) >= 0:
+		case w.kind == unstable.ArrayTable:
+			file = file.addHeader(w)
+		case w.kind == unstable.KeyValue:
+			file = file.addSetting(header, w)
+		}
+	}
+	return file
+}
+
+// addSetting inserts w below the last line of its table. It adds the header of this table if necessary.
+func (file lines) addSetting(header, w line) lines {
+	// A table may also consist of dotted keys below an outer header.
+	i := file.last(func(l line) bool { return l.path.within(w.table) && w.table.within(l.table) })
+	if i < 0 && w.table == nil {
+		return slices.Insert(file, file.sectionEnd(-1), w)
+	}
+	if i < 0 {
+		return file.addHeader(header).addSetting(header, w)
+	}
+
+	w.table = file[i].table
+	w.text = strings.Join(w.path[len(w.table):], ".") + " = " + w.part(w.value) + "\n"
+	return slices.Insert(file, i+1, w)
+}
+
+// addHeader begins a section after the most closely related one, or at the end.
+func (file lines) addHeader(header line) lines {
+	after := len(file) - 1
+	for n := range header.path {
+		if i := file.last(func(l line) bool { return l.path.within(header.path[:n+1]) }); i >= 0 {
+			after = i
+		}
+	}
+	return slices.Insert(file, file.sectionEnd(after), line{text: "\n"}, header)
+}
+
+// sectionEnd returns the index after the section of line i. Comments directly above a header belong to this header.
+func (file lines) sectionEnd(i int) int {
+	end := len(file)
+	if next := slices.IndexFunc(file[i+1:], line.isHeader); next >= 0 {
+		end = i + 1 + next
+		for end > 0 && file[end-1].path == nil && !file[end-1].isEmpty() {
+			end--
+		}
+	}
+	for end > 0 && file[end-1].isEmpty() {
+		end--
+	}
+	return end
+}
