@@ -56,10 +56,9 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 	}, nil
 }
 
-// after runs the command After, even if the service is stopping. The caller holds commands.mu.
+// after runs the command After. The caller holds commands.mu.
 func (f *folder) after() {
-	ctx := context.WithoutCancel(f.daemon.ctx)
-	fault := f.daemon.runAfterCommand(ctx, f.config.Name, owedCommand{f.config.After, f.config.User})
+	fault := f.daemon.runAfterCommand(f.config.Name, owedCommand{f.config.After, f.config.User})
 	f.mu.Lock()
 	f.afterError = fault
 	f.mu.Unlock()
@@ -71,10 +70,10 @@ type owedCommand struct {
 	User  string `json:"user,omitempty"`
 }
 
-// runAfterCommand runs an owed command and returns why it failed.
-func (d *Daemon) runAfterCommand(ctx context.Context, folder string, o owedCommand) (fault string) {
+// runAfterCommand runs an owed command, even if the service is stopping, and returns why it failed.
+func (d *Daemon) runAfterCommand(folder string, o owedCommand) (fault string) {
 	if o.After != "" {
-		if err := d.config.shell(ctx, o.User, o.After); err != nil {
+		if err := d.config.shell(context.WithoutCancel(d.ctx), o.User, o.After); err != nil {
 			d.log.Error("the command after the backup failed", zap.String("folder", folder), zap.Error(err))
 			fault = brief(err)
 		}
@@ -89,7 +88,7 @@ func (d *Daemon) runOwed() {
 	d.group.Go(func() error {
 		defer close(d.owedDone)
 		for folder, o := range all {
-			d.owedFaults.Store(folder, d.runAfterCommand(d.ctx, folder, o))
+			d.owedFaults.Store(folder, d.runAfterCommand(folder, o))
 		}
 		return nil
 	})

@@ -1177,3 +1177,23 @@ func TestFailedOwedCommandIsProblem(t *testing.T) {
 		}
 	})
 }
+
+func TestStopWaitsForOwedCommand(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		owed := []byte(`{"owed":{"docs":{"after":"owed"}}}`)
+		if err := os.WriteFile(filepath.Join(state, "service.json"), owed, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		finished := false
+		shell := func(ctx context.Context, _, _ string) error {
+			time.Sleep(time.Minute)
+			finished = ctx.Err() == nil
+			return ctx.Err()
+		}
+
+		begin(t, state, func(_ bench, c *setup) { c.shell = shell }, testFolder("docs")).stop()
+		if !finished {
+			t.Error("the stop has interrupted the command")
+		}
+	})
+}
