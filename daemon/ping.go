@@ -4,6 +4,7 @@ import "time"
 
 // ping is what the monitor of a folder was told last.
 type ping struct {
+	file  string // with the address of the monitor
 	level Level
 	saved time.Time // of the newest backup of the folder
 }
@@ -13,7 +14,7 @@ type ping struct {
 func (d *Daemon) pingMonitors(st *Status, pinged map[string]ping) {
 	for _, f := range st.Folders {
 		own := st.forFolder(f)
-		next := ping{level: Verdict(own).Level(), saved: f.Saved}
+		next := ping{file: f.settings.PingFile, level: Verdict(own).Level(), saved: f.Saved}
 
 		// Report success only after all backups have ended, because a slower target may still fail.
 		undecided := next.level == Pending || (next.level == Good && own.backsUp())

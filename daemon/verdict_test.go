@@ -264,3 +264,19 @@ func TestUnconfirmedBackupFails(t *testing.T) {
 		wantLevel(t, b, Bad)
 	})
 }
+
+// A new monitor gets the verdict at once, and not only after the next backup.
+func TestNewMonitor(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, nil, nightly("docs"))
+		time.Sleep(10 * time.Minute)
+		b.pings.want(t, "docs")
+
+		docs := nightly("docs")
+		docs.PingFile = "new"
+		b.setup.folders = []folderPlan{docs}
+		b.Use(b.Machine())
+		time.Sleep(time.Minute)
+		b.pings.want(t, "docs")
+	})
+}

@@ -117,6 +117,9 @@ func (m *Machine) With(settings *config.User) (*Machine, error) {
 	next := *m
 	next.Settings = settings
 	next.targets = nil
+	if settings.CacheDir != m.Settings.CacheDir {
+		next.losses = newLossCache(settings)
+	}
 	return &next, next.addTargets()
 }
 

@@ -196,7 +196,7 @@ func TestEndpointFollowsSettings(t *testing.T) {
 	apply := func(g config.S3) {
 		m.config.S3 = g
 		m.writeConfig()
-		if now, err := p.ReloadSettings(t.Context()); err != nil || now.Error != "" || len(now.Restart) > 0 {
+		if now, err := p.ReloadSettings(t.Context()); err != nil || now.Error != "" {
 			t.Fatalf("got %+v, %v", now, err)
 		}
 	}

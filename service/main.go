@@ -93,12 +93,8 @@ func start(ctx context.Context, args []string, flows func(file string) []ask.Off
 		return tell(ctx, file, serviceFailure())
 	}
 
-	s, err := open(file)
-	if err != nil {
-		return err
-	}
-	s.flows = flows(file)
-	switch err = s.run(ctx, hup); {
+	err = runUntilStopped(ctx, file, hup, flows(file))
+	switch {
 	case errors.Is(err, errRunning):
 		return &exitError{err, exitRunning, `to ask the service that is running, use "coffer status"`}
 	case errors.Is(err, syscall.EROFS): // the state folder is on a read-only file system

@@ -509,7 +509,6 @@ func TestReload(t *testing.T) {
 		t.Errorf("got %+v, %v", st, err)
 	}
 	// A missing secret does not prevent backups of a new folder.
-	good := m.config.S3.Keys
 	m.config.S3.Keys = []config.S3Key{{AccessKey: "bob", SecretFile: m.Path("none")}}
 	m.config.Folders = append(m.config.Folders, m.source("music"))
 	m.writeConfig() // without SIGHUP
@@ -518,13 +517,6 @@ func TestReload(t *testing.T) {
 	m.writeConfig()
 	if _, err := p.Backup(t.Context(), daemon.BackupRequest{Folders: []string{"~/films"}}, nil); err != nil {
 		t.Errorf("a backup just after the change: %v", err)
-	}
-	m.config.S3.Keys = good
-	m.config.Metrics.Listen = "127.0.0.1:1"
-	m.writeConfig()
-	p.program.Signal(syscall.SIGHUP)
-	if line := p.logged("some changed settings need a restart"); fmt.Sprint(line["settings"]) != "[metrics]" {
-		t.Errorf("got %v", line)
 	}
 	p.stop()
 }

@@ -2,15 +2,19 @@ package service
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"time"
 
 	"go.uber.org/zap"
+	"golang.org/x/sync/errgroup"
 
 	"coffer/daemon"
 	"coffer/internal/config"
+	"coffer/internal/disk"
 	"coffer/internal/env"
+	"coffer/keyring"
 	"coffer/machine"
 )
 
@@ -75,7 +79,7 @@ func (s *service) ReloadSettings() daemon.Configured {
 	defer s.Note(daemon.Event{Kind: daemon.Reloaded})
 
 	state := fingerprintFiles(s.Machine().File) // before reading, so that a later change is noticed
-	restart, err := s.reload()
+	err := s.reload()
 	m := s.Machine()
 	s.seen.Store(state + fingerprintKeys(m))
 	s.s3.reload(m) // also after a mistake in the file, because the certificate may be new
@@ -89,36 +93,23 @@ func (s *service) ReloadSettings() daemon.Configured {
 		return daemon.Configured{Error: err.Error()}
 	}
 	m.Log.Info("configuration reloaded", zap.Int("folders", len(m.Settings.Folders)))
-	if len(restart) > 0 {
-		m.Log.Warn("some changed settings need a restart", zap.Strings("settings", restart))
-	}
-	return daemon.Configured{Restart: restart}
+	return daemon.Configured{}
 }
 
-// reload gives the daemon the new settings. It returns the names of changed settings that apply only after a restart.
-func (s *service) reload() (restart []string, err error) {
+// reload gives the daemon the new settings.
+func (s *service) reload() error {
 	m := s.Machine()
 	next, err := config.LoadUser(m.File)
 	if err != nil {
-		return nil, err
+		return err
 	}
 
-	// keep undoes the change of a setting that needs a restart, and notes its name.
-	keep := func(name string, value *string, old string) {
-		if *value != old {
-			*value = old
-			restart = append(restart, name)
-		}
+	if next.StateDir != m.Settings.StateDir || next.Control != m.Settings.Control {
+		return s.relocate(m.Settings, next)
 	}
-	keep("state_dir", &next.StateDir, m.Settings.StateDir)
-	keep("cache_dir", &next.CacheDir, m.Settings.CacheDir)
-	keep("control", &next.Control, m.Settings.Control)
-	keep("host", &next.Host, m.Settings.Host)
-	keep("web", &next.Web.Listen, m.Settings.Web.Listen)
-	keep("metrics", &next.Metrics.Listen, m.Settings.Metrics.Listen)
 
 	if err := s.level.UnmarshalText([]byte(next.Log.Level)); err != nil {
-		return nil, err
+		return err
 	}
 
 	// Make a new machine even if the settings are the same, because a file with an access key may be new.
@@ -126,5 +117,57 @@ func (s *service) reload() (restart []string, err error) {
 	if err == nil {
 		s.Use(m)
 	}
-	return restart, err
+	return err
+}
+
+// errRelocated is the cause with which all parts stop, so that they can start with other paths.
+var errRelocated = errors.New("the state folder or the control socket has changed")
+
+// relocate makes all parts start again with the settings next. It first tests their state folder and control socket,
+// because a wrong path must not stop the backups.
+func (s *service) relocate(old, next *config.User) error {
+	if _, err := keyring.Load(next.StateDir); err != nil {
+		return fmt.Errorf("state_dir %s needs the files of %s: %w", next.StateDir, old.StateDir, err)
+	}
+
+	if next.Control != old.Control {
+		socket, err := listen(context.Background(), next.Control)
+		if err == nil {
+			err = socket.Close()
+		}
+		movedWithFolder := errors.Is(err, errRunning) && !disk.Exists(old.Control)
+		if err != nil && !movedWithFolder {
+			return fmt.Errorf("control socket %s: %w", next.Control, err)
+		}
+	}
+
+	s.stopParts(errRelocated)
+	return nil
+}
+
+// followAddress calls serve with an address from the settings until ctx is done. When the address changes, it cancels
+// this call, and calls serve again.
+func (s *service) followAddress(
+	ctx context.Context, setting func(*config.User) string, serve func(ctx context.Context, address string) error,
+) error {
+	events := s.Subscribe(ctx)
+	for ctx.Err() == nil {
+		address := setting(s.Machine().Settings)
+		round, end := context.WithCancel(ctx)
+		server, round := errgroup.WithContext(round)
+		server.Go(func() error { return serve(round, address) })
+
+		for round.Err() == nil && setting(s.Machine().Settings) == address {
+			select {
+			case <-events:
+			case <-round.Done():
+			}
+		}
+
+		end()
+		if err := server.Wait(); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -41,10 +41,11 @@ type service struct {
 	level          zap.AtomicLevel // of the log
 	metrics        *prometheus.Registry
 	stop           func() // ends the process
+	stopParts      context.CancelCauseFunc
 
 	flows      []ask.Offer // that the page offers
 	pageWanted chan struct{}
-	page       atomic.Pointer[web.Web] // nil until it has a port
+	page       atomic.Pointer[web.Web] // nil while it has no port
 	history    atomic.Pointer[cachedHistory]
 
 	reloading sync.Mutex
@@ -66,12 +67,24 @@ type Env interface {
 
 // Run runs the service with the settings in file until ctx is done. Unlike [Main], it handles no signals, and
 // its page offers no flows.
-func Run(ctx context.Context, file string) error {
-	s, err := open(file)
-	if err != nil {
-		return err
+func Run(ctx context.Context, file string) error { return runUntilStopped(ctx, file, nil, nil) }
+
+// runUntilStopped runs the service until it is stopped or fails. After [service.relocate], it opens the service again.
+func runUntilStopped(ctx context.Context, file string, hup <-chan os.Signal, flows []ask.Offer) error {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	for {
+		s, err := open(file)
+		if err != nil {
+			return err
+		}
+
+		s.stop = stop
+		s.flows = flows
+		if err := s.run(ctx, hup); err != nil || ctx.Err() != nil {
+			return err
+		}
 	}
-	return s.run(ctx, nil)
 }
 
 // open reads the settings in file and the key, and returns a service that does not run yet. Its errors have the exit
@@ -129,8 +142,8 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	}
 	defer os.Remove(c.Control)
 
-	ctx, s.stop = context.WithCancel(ctx)
-	defer s.stop()
+	ctx, s.stopParts = context.WithCancelCause(ctx)
+	defer s.stopParts(nil)
 	group, ctx := errgroup.WithContext(ctx)
 	s.s3 = newEndpointRunner(m, &s.ports, s.metrics, newMover(s))
 	m.Objects = s.s3
@@ -148,10 +161,12 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 		return s.Wait()
 	})
 
+	pageAddress := func(c *config.User) string { return c.Web.Listen }
+	metricsAddress := func(c *config.User) string { return c.Metrics.Listen }
 	group.Go(func() error { return control.Run(answering, socket) })
 	group.Go(func() error { return s.s3.run(ctx) })
-	group.Go(func() error { return s.servePage(ctx) })
-	group.Go(func() error { return s.serveMetrics(ctx) })
+	group.Go(func() error { return s.followAddress(ctx, pageAddress, s.servePage) })
+	group.Go(func() error { return s.followAddress(ctx, metricsAddress, s.serveMetrics) })
 	group.Go(func() error { return s.watchSettings(ctx, hup) })
 	group.Go(func() error { return s.watchVault(ctx) })
 	group.Go(func() error { return s.systemd.Watchdog(ctx, s.Alive) })
@@ -176,7 +191,6 @@ func (s *service) TestNotify(ctx context.Context) []notify.Delivery {
 // tellSystemd updates the line in "systemctl status" until ctx is done: at the start, and after each event except
 // progress.
 func (s *service) tellSystemd(ctx context.Context) error {
-	defer s.systemd.Stopping()
 	events := s.Subscribe(ctx)
 	var e daemon.Event
 	for {
@@ -185,6 +199,10 @@ func (s *service) tellSystemd(ctx context.Context) error {
 		}
 		select {
 		case <-ctx.Done():
+			// systemd kills a process that continues after this report.
+			if !errors.Is(context.Cause(ctx), errRelocated) {
+				s.systemd.Stopping()
+			}
 			return nil
 		case e = <-events:
 		}
@@ -192,15 +210,14 @@ func (s *service) tellSystemd(ctx context.Context) error {
 }
 
 // serveMetrics serves metrics on a local port, if one is configured.
-func (s *service) serveMetrics(ctx context.Context) error {
-	m := s.Machine()
-	if m.Settings.Metrics.Listen == "" {
+func (s *service) serveMetrics(ctx context.Context, address string) error {
+	if address == "" {
 		return nil
 	}
-	l := s.ports.open(ctx, "metrics", listenOn(m.Settings.Metrics.Listen))
+	l := s.ports.open(ctx, "metrics", listenOn(address))
 	if l == nil {
 		return nil
 	}
-	m.Log.Info("metrics", zap.Stringer("listen", l[0].Addr()))
+	s.Machine().Log.Info("metrics", zap.Stringer("listen", l[0].Addr()))
 	return serve.Server{Handler: telemetry.Handler(s.metrics), Drain: time.Second}.Run(ctx, l[0])
 }

@@ -259,8 +259,6 @@ func (a *app) reloadService(ctx context.Context, u *config.User) error {
 			service.Command("restart"))
 	case now.Error != "":
 		return hint(fmt.Errorf("the service still uses the old settings: %s", now.Error), "coffer config test")
-	case len(now.Restart) > 0:
-		a.note("  Restart the service for this change: %s", service.Command("restart"))
 	}
 	return nil
 }

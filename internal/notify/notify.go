@@ -177,6 +177,7 @@ type Notifier struct {
 
 // sentPing is the last ping of a folder.
 type sentPing struct {
+	file   string
 	at     time.Time
 	failed bool
 	cancel context.CancelFunc // stops its retries
@@ -223,7 +224,7 @@ func (n *Notifier) Ping(ctx context.Context, f config.Folder, failed bool) {
 	defer n.mu.Unlock()
 
 	last, pinged := n.pinged[f.Name]
-	repeats := pinged && last.failed == failed && time.Since(last.at) < pingPause
+	repeats := pinged && last.file == f.PingFile && last.failed == failed && time.Since(last.at) < pingPause
 	if f.PingFile == "" || repeats {
 		return
 	}
@@ -234,7 +235,7 @@ func (n *Notifier) Ping(ctx context.Context, f config.Folder, failed bool) {
 	}
 	life, cancel := context.WithTimeout(ctx, pingLife)
 	done := make(chan struct{})
-	n.pinged[f.Name] = sentPing{at: time.Now(), failed: failed, cancel: cancel, done: done}
+	n.pinged[f.Name] = sentPing{file: f.PingFile, at: time.Now(), failed: failed, cancel: cancel, done: done}
 
 	suffix := ""
 	if failed {

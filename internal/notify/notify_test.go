@@ -167,12 +167,21 @@ func TestRefused(t *testing.T) {
 func TestPing(t *testing.T) {
 	url, got := server(t, 503, 503, 200)
 	n, _ := begin(t)
-	n.Ping(t.Context(), config.Folder{Name: "docs", PingFile: secretFile(t, url+"/"+canary)}, false)
-	n.Ping(t.Context(), config.Folder{Name: "docs", PingFile: secretFile(t, url+"/again")}, false)
+	docs := config.Folder{Name: "docs", PingFile: secretFile(t, url+"/"+canary)}
+	n.Ping(t.Context(), docs, false)
 	for range 3 {
 		if r := receive(t, got); r.path != "/"+canary || len(r.body) > 0 {
 			t.Errorf("got %s %q", r.path, r.body)
 		}
+	}
+
+	// Only a new monitor gets the next ping.
+	n.Ping(t.Context(), docs, false)
+	receive(t, n.pinged["docs"].done)
+	docs.PingFile = secretFile(t, url+"/new")
+	n.Ping(t.Context(), docs, false)
+	if r := receive(t, got); r.path != "/new" {
+		t.Errorf("got %s", r.path)
 	}
 }
 

@@ -1,0 +1,134 @@
+package service
+
+import (
+	"net"
+	"os"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/daemon"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/test/testuser"
+)
+
+// appliedElsewhere explains the settings whose effect TestEachSettingApplies does not watch.
+var appliedElsewhere = map[string]string{
+	"folder": "Daemon.replace compares all fields; see TestReload",
+	"target": "Machine.With opens each target again; see TestAddedTarget",
+	"limit":  "Machine.With sets the limits",
+	"keep":   "Daemon.Use replaces the tasks",
+	"power":  "read at each use",
+	"vault":  "read at each use",
+	"heirs":  "read at each use",
+}
+
+// reloads saves the settings, and returns why the service refuses them.
+func (p *process) reloads() string {
+	p.m.t.Helper()
+	p.m.writeConfig()
+	now, err := p.ReloadSettings(p.m.t.Context())
+	must(p.m.t, err)
+	return now.Error
+}
+
+func listens(address string) bool {
+	c, err := net.Dial("tcp", address)
+	return err == nil && c.Close() == nil
+}
+
+// Each setting changes the same process. A new setting needs a step here, unless it is in a table that applies as a
+// whole.
+func TestEachSettingApplies(t *testing.T) {
+	m := newMachine(t)
+	c := m.config
+	c.Metrics.Listen = ""
+	c.Log.Level = "error"
+	m.writeConfig()
+	m.Write("docs/file", "x")
+	p := m.start()
+	p.saved(time.Time{})
+
+	var watched []string
+	applies := func(setting string, ok func(daemon.Status) bool) {
+		t.Helper()
+		watched = append(watched, setting)
+		if mistake := p.reloads(); mistake != "" {
+			t.Fatal(setting, ": ", mistake)
+		}
+		p.Client = NewClient(c.Control)
+		p.until(setting, ok)
+	}
+
+	c.Log.Level = "info"
+	applies("log.level", func(daemon.Status) bool { return strings.Contains(p.program.Log(), "reloaded") })
+	ports := map[string]*string{"metrics.listen": &c.Metrics.Listen, "web.listen": &c.Web.Listen, "s3": &c.S3.Listen}
+	for setting, address := range ports {
+		for range 2 {
+			old := *address
+			*address = testuser.FreeAddress(t)
+			applies(setting, func(daemon.Status) bool {
+				return listens(*address) && (old == *address || !listens(old))
+			})
+		}
+	}
+	p.visit("docs")
+
+	c.Host = "renamed"
+	applies("host", func(st daemon.Status) bool { return st.Host == c.Host })
+	c.CacheDir = m.Path("new cache")
+	applies("cache_dir", func(daemon.Status) bool {
+		m.Append("docs/file", "x")
+		_, err := p.Backup(t.Context(), daemon.BackupRequest{}, nil)
+		return err == nil && disk.Exists(c.CacheDir)
+	})
+	c.Schedule = []string{"03:00"}
+	applies("schedule", func(st daemon.Status) bool { return st.Targets[0].Backups[0].Reason == "schedule" })
+	must(t, c.Maintenance.Check.UnmarshalText([]byte("never")))
+	applies("maintenance", func(st daemon.Status) bool { return len(st.Targets[0].Tasks) == 2 })
+	c.Notify.Webhook.URLFile = m.Path("url")
+	applies("notify", func(st daemon.Status) bool { return slices.Contains(st.Notified, "webhook") })
+
+	c.Control = m.Path("new.sock")
+	applies("control", func(daemon.Status) bool { return !disk.Exists(m.Path("control.sock")) && listens(c.S3.Listen) })
+	c.StateDir = m.Path("new state")
+	must(t, os.Symlink("state", c.StateDir))
+	before := time.Now()
+	applies("state_dir", func(st daemon.Status) bool { return st.Started.After(before) })
+	p.stop()
+
+	var check func(prefix string, table reflect.Type)
+	check = func(prefix string, table reflect.Type) {
+		for field := range table.Fields() {
+			name, _, _ := strings.Cut(prefix+field.Tag.Get("toml"), ",")
+			switch {
+			case slices.Contains(watched, name), appliedElsewhere[name] != "":
+			case field.Type.Kind() == reflect.Struct:
+				check(name+".", field.Type)
+			default:
+				t.Errorf("no test shows that %s applies without a restart", name)
+			}
+		}
+	}
+	check("", reflect.TypeFor[config.User]())
+}
+
+// A state folder without the key, or an impossible socket, does not stop the service.
+func TestWrongPathsAreRefused(t *testing.T) {
+	m := newMachine(t)
+	p := m.start()
+	started := p.saved(time.Time{}).Started
+	for setting, path := range map[string]*string{"state_dir": &m.config.StateDir, "control": &m.config.Control} {
+		old := *path
+		*path = t.TempDir()
+		if got := p.reloads(); !strings.HasPrefix(got, setting) {
+			t.Errorf("%s: %q", setting, got)
+		}
+		*path = old
+	}
+	p.until("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
+	p.stop()
+}
