@@ -60,7 +60,10 @@ Once the sheets exist, this command shows who has one, and which disks accept th
 Without a terminal, it takes the names from [heirs] in the settings.`
 	cmd.RunE = a.onToWrite(func(ctx context.Context, m *machine.Machine, _ []string) error {
 		if m.Ring.Profile().Heirs().Kit == nil {
-			return a.heirsMake(ctx, m, output)
+			// The JSON is the same list, whether the sheets are new or not.
+			if err := a.heirsMake(ctx, m, output); err != nil || !a.json {
+				return err
+			}
 		}
 		return a.heirsList(m)
 	})

@@ -2,7 +2,7 @@
 // does.
 //
 // Results go to standard output, questions and errors to standard error. With --json both
-// are JSON, and a command that only changes something prints no result. exit.go lists the exit statuses.
+// are JSON, unless the command refuses this flag (json.go). exit.go lists the exit statuses.
 package main
 
 import (
@@ -73,8 +73,15 @@ func (a *app) execute(ctx context.Context, args []string) int {
 
 	// The watch can begin only after cobra has parsed --config.
 	reportChangedSettings := func() {}
-	root.PersistentPreRun = func(*cobra.Command, []string) { reportChangedSettings = a.watchSettings() }
-	err := root.ExecuteContext(upstream.LongTask(ctx))
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		if a.json && !hasJSON(cmd) {
+			return refuseJSON(cmd.CommandPath())
+		}
+		a.owesJSON = a.json
+		reportChangedSettings = a.watchSettings()
+		return nil
+	}
+	err := a.answerOutcome(root.ExecuteContext(upstream.LongTask(ctx)))
 	reportChangedSettings()
 
 	// After a signal, each error counts as an interruption.

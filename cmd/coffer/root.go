@@ -21,6 +21,7 @@ type app struct {
 
 	configFile string // --config
 	json       bool   // --json
+	owesJSON   bool   // a command runs with --json, and has not printed its result yet
 	visiting   bool   // this machine is not set up, and the command must change neither it nor a target
 
 	// vaults outlasts Back to the welcome screen, so that the same password costs only one try.

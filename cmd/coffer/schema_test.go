@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"flag"
-	"io"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -31,7 +30,7 @@ var answers = map[string]any{
 	"password": passwordSet{}, "recover": recovered{}, "restore": restoreResult{},
 	"s3 env": s3Access{}, "s3 key add": s3KeyAdded{}, "s3 key list": []config.S3Key{}, "setup": setupResult{}, "skip": []skipped{}, "status": status{},
 	"s3 add": s3BucketAdded{}, "s3 on": s3TurnedOn{},
-	"target": []target{}, "web": pageLink{}, "error": failure{},
+	"target": []target{}, "web": pageLink{}, "error": failure{}, "outcome": outcome{},
 }
 
 // like maps a command to another one that prints the same type.
@@ -40,8 +39,9 @@ var like = map[string]string{
 	"friends confirm": "friends", "friends join": "friends", "friends list": "friends", "friends remove": "friends",
 }
 
-// silent matches the commands that print no JSON. Most of them only change something, so their exit status is enough.
-var silent = regexp.MustCompile(`^(add|import|man|mount|off|pause|remove|(config|container|heirs|target) \w+|s3 (off|move)|s3 key remove|service start)$`)
+// onlyOutcome matches the commands that only change or test something.
+var onlyOutcome = regexp.MustCompile(
+	`^(add|import|off|pause|remove|config test|(heirs|target) \w+|s3 (off|move|key remove)|service start)$`)
 
 // schemaOf returns the JSON schema of an answer. The descriptions are the comments of its type.
 func schemaOf(t *testing.T, name string, answer any, comments map[string]string) []byte {
@@ -59,6 +59,9 @@ func schemaOf(t *testing.T, name string, answer any, comments map[string]string)
 	s.ID, s.Title = "", `what "coffer `+name+` --json" prints`
 	if name == "error" {
 		s.Title = "what every command writes to standard error with --json when it fails"
+	}
+	if name == "outcome" {
+		s.Title = "what a command without a schema of its own prints with --json"
 	}
 	text, err := json.MarshalIndent(s, "", "  ")
 	if err != nil {
@@ -99,18 +102,56 @@ func TestSchemas(t *testing.T) {
 	if err != nil || len(files) != len(answers) {
 		t.Errorf("%s has %d schemas, want %d (%v)", dir, len(files), len(answers), err)
 	}
-	a := &app{in: os.Stdin, out: io.Discard, err: io.Discard}
+}
+
+// Each command has a schema and prints JSON, or refuses --json. The commands run one after the other on one machine.
+func TestEachCommandHasJSONOrRefuses(t *testing.T) {
+	p := ready(t)
+	p.write("more/letter", "dear")
+	p.run(exitOK, "backup")
+	letter := p.path("more/letter")
+	succeedsWith := map[string][]string{
+		"find": {"letter"}, "restore": {letter}, "add": {letter}, "remove": {letter}, "target add": {t.TempDir()},
+		"config test": {},
+	}
+
+	try := func(args ...string) (status int, refused bool) {
+		cmd := p.command(append(args, "--json")...)
+		var stderr bytes.Buffer
+		cmd.Stderr = &stderr
+		stdout, err := cmd.Output()
+		failed := err != nil && len(stdout) == 0 && json.Valid(stderr.Bytes())
+		if !failed && !json.Valid(stdout) {
+			t.Errorf("%q: %v\n%s%s", args, err, stdout, &stderr)
+		}
+		status = cmd.ProcessState.ExitCode()
+		return status, failed && status == exitUsage && strings.Contains(stderr.String(), "has no JSON")
+	}
+
 	var visit func(c *cobra.Command)
 	visit = func(c *cobra.Command) {
-		name := strings.TrimPrefix(c.CommandPath(), "coffer ")
-		if !c.HasSubCommands() && c.Name() != "help" && answers[name] == nil && like[name] == "" && !silent.MatchString(name) {
-			t.Errorf("coffer %s has no schema of what it prints with --json", name)
+		name := commandName(c)
+		args, mustSucceed := succeedsWith[name]
+		for c.ValidateArgs(args) != nil && len(args) < 3 {
+			args = append(args, p.path("nothing"))
+		}
+
+		status, refused := try(append(strings.Fields(c.CommandPath())[1:], args...)...)
+		hasSchema := answers[name] != nil || like[name] != "" || onlyOutcome.MatchString(name)
+		if refused == hasSchema || (mustSucceed && status != exitOK) {
+			t.Errorf("%s: status %d, refuses --json: %t, has a schema: %t", name, status, refused, hasSchema)
 		}
 		for _, sub := range c.Commands() {
 			visit(sub)
 		}
 	}
-	visit(a.root())
+	visit(new(app).root())
+
+	for _, args := range [][]string{{"help"}, {"completion", "bash"}, {"restore", letter, "--to", "-"}} {
+		if _, refused := try(args...); !refused {
+			t.Errorf("%q accepts --json", args)
+		}
+	}
 }
 
 // Different paths stay different in JSON, even if they are not UTF-8. A program can get the original bytes back.

@@ -107,6 +107,8 @@ func (a *app) interactive() bool {
 
 // printJSON prints the result of a command.
 func (a *app) printJSON(v any) error {
+	a.owesJSON = false
+
 	// prepareJSON changes its argument, so it needs a pointer to a copy of v.
 	all := reflect.New(reflect.TypeOf(v))
 	all.Elem().Set(reflect.ValueOf(v))

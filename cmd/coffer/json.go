@@ -1,0 +1,36 @@
+package main
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// withoutJSON lists the commands that refuse --json. They print a text in another format, or run until they are
+// stopped.
+var withoutJSON = []string{
+	"coffer", "help", "man", "mount", "service", "s3", "s3 key",
+	"config", "config show", "config edit", "container", "container key",
+}
+
+// commandName returns the words that select cmd, such as "key print".
+func commandName(cmd *cobra.Command) string { return strings.TrimPrefix(cmd.CommandPath(), "coffer ") }
+
+func hasJSON(cmd *cobra.Command) bool {
+	name := commandName(cmd)
+	return !slices.Contains(withoutJSON, name) && !strings.HasPrefix(name, "completion")
+}
+
+// refuseJSON returns the error for a command or a flag that has no JSON.
+func refuseJSON(what string) error { return hint(usagef("%q has no JSON", what), "Leave out --json.") }
+
+// answerOutcome prints the JSON of a command that has ended with err, unless it has printed a result or has failed.
+func (a *app) answerOutcome(err error) error {
+	gaps, failures := splitGaps(err)
+	if !a.owesJSON || len(failures) > 0 {
+		return err
+	}
+	return errors.Join(err, a.printJSON(outcomeOf(gaps)))
+}
