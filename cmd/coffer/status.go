@@ -21,14 +21,20 @@ import (
 )
 
 func (a *app) statusCommand() *cobra.Command {
-	var full bool
+	var full, report bool
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show whether everything is backed up, and what needs attention",
 		Long:  "Exit status 1 means that something needs attention. An unplugged disk does not count.",
-		RunE:  a.on(func(ctx context.Context, m *machine.Machine, _ []string) error { return a.status(ctx, m, full) }),
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			if report && a.json {
+				return refuseJSON("--report")
+			}
+			return a.status(ctx, m, full || report, report)
+		}),
 	}
 	cmd.Flags().BoolVar(&full, "full", false, "also check the targets, the vault and this machine")
+	cmd.Flags().BoolVar(&report, "report", false, "print a text for a bug report, without names, paths and secrets")
 	return cmd
 }
 
@@ -42,8 +48,8 @@ type status struct {
 }
 
 // status prints the service's state, and the findings of this command's own checks. With full, these include the checks
-// that send requests. It returns [errAttention] if something needs attention.
-func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
+// that send requests. It returns [errAttention] if something needs attention, unless it prints a bug report.
+func (a *app) status(ctx context.Context, m *machine.Machine, full, report bool) error {
 	var s status
 	for _, t := range m.Targets() {
 		s.Targets = append(s.Targets, targetOf(t))
@@ -74,6 +80,11 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full bool) error {
 		}
 		s.Findings = append(s.Findings, checkup.Losses(ctx, m)...)
 		s.Findings = append(s.Findings, sheet.Findings(m)...)
+	}
+
+	if report {
+		_, err := io.WriteString(a.out, s.bugReport(m))
+		return err
 	}
 
 	s.judge()

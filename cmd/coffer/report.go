@@ -1,0 +1,59 @@
+package main
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"time"
+
+	"coffer"
+	"coffer/internal/human"
+	"coffer/machine"
+)
+
+// bugReport describes this machine with numbers and fixed words. It contains no secrets, names, paths or errors.
+func (s *status) bugReport(m *machine.Machine) string {
+	var b strings.Builder
+	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
+
+	line("coffer %s, %s/%s", coffer.Version(), runtime.GOOS, runtime.GOARCH)
+	for _, way := range m.Ring.Profile().Ways() {
+		line("key: %s", way.Kind)
+	}
+	for _, f := range m.Settings.Folders {
+		kind := "folder"
+		switch {
+		case len(f.Command) > 0:
+			kind = "command"
+		case f.Bucket != "":
+			kind = "bucket"
+		}
+		line("%s: %s, %s", kind, human.Count(len(f.Exclude), "pattern"), human.Count(len(f.Schedule), "schedule"))
+	}
+	for i, t := range m.Targets() {
+		line("target %d: %s", i+1, t.Kind())
+	}
+	for _, f := range s.Findings {
+		line("check of %s: %s", f.Check, f.State)
+	}
+
+	st := s.Service
+	if st == nil {
+		line("service: not running")
+		return b.String()
+	}
+	line("service: %s, started %s, %s", st.Version, human.Ago(st.Started, time.Now()), st.Headline.State)
+	for i, t := range st.Targets {
+		line("target %d: here %t, last backup %s", i+1, t.Here, t.Last())
+		for _, x := range t.Backups {
+			line("  backup: %s, waiting files %d, failures %d", x.State, x.Waiting, x.Failures)
+		}
+		for _, x := range t.Tasks {
+			line("  %s: failed %t", x.Name, x.Error != "")
+		}
+	}
+	for _, p := range st.Problems {
+		line("problem: %s", p.General)
+	}
+	return b.String()
+}

@@ -1,0 +1,39 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"coffer/internal/config"
+)
+
+// The report mentions failures, but nothing that the user has named or typed.
+func TestBugReport(t *testing.T) {
+	p := ready(t)
+	p.check(os.Mkdir(p.path("canary"), 0o700))
+	p.run(exitOK, "target", "add", p.path("canary"))
+	p.check(os.RemoveAll(p.path("canary")))
+	p.check(config.Edit(p.open().File, func(u *config.User) {
+		u.Host = "canary"
+		u.Folders = []config.Folder{
+			{Path: "/canary", Exclude: []string{"canary"}},
+			{Path: "/canary.sql", Command: []string{"ls", "/canary"}},
+		}
+	}))
+
+	reports := p.run(exitOK, "status", "--report")
+	p.startsService()
+	p.run(exitFailed, "backup", "/canary.sql")
+	reports += p.run(exitOK, "status", "--report")
+
+	for _, want := range []string{"key: paper", "folder: 1 pattern", "service: not running", "problem: a folder is"} {
+		if !strings.Contains(reports, want) {
+			t.Errorf("%q is missing:\n%s", want, reports)
+		}
+	}
+	if strings.Contains(reports, "canary") || strings.Contains(reports, p.home) {
+		t.Error(reports)
+	}
+	p.says("has no JSON", exitUsage, "status", "--report", "--json")
+}
