@@ -11,7 +11,7 @@ import (
 // withoutJSON lists the commands that refuse --json. They print a text in another format, or run until they are
 // stopped.
 var withoutJSON = []string{
-	"coffer", "help", "man", "mount", "service", "s3", "s3 key",
+	"coffer", "help", "man", "mount", "notify", "service", "s3", "s3 key",
 	"config", "config show", "config edit", "container", "container key",
 }
 

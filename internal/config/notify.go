@@ -16,12 +16,14 @@ type Notify struct {
 	Details bool          `toml:"details,omitempty"` // also send names of folders and of this machine, errors and hints
 	Desktop *bool         `toml:"desktop,omitempty"` // show messages on the desktop; default: if there is one
 	Webhook NotifyWebhook `toml:"webhook,omitzero"`
+	Ntfy    NotifyWebhook `toml:"ntfy,omitzero"`
+	Gotify  NotifyWebhook `toml:"gotify,omitzero"`
 	Mail    NotifyMail    `toml:"mail,omitzero"`
 }
 
-// NotifyWebhook is an address that receives each message as JSON.
+// NotifyWebhook is an address that receives each message.
 type NotifyWebhook struct {
-	URLFile string `toml:"url_file,omitempty"` // file (0600) with the address; "": no webhook
+	URLFile string `toml:"url_file,omitempty"` // file (0600) with the address; "": none
 }
 
 // NotifyMail is a mail server, with sender and recipients.
@@ -67,6 +69,8 @@ func (n *Notify) complete(d *document) {
 	n.After = cmp.Or(n.After, Duration(10*time.Minute))
 	n.Remind = cmp.Or(n.Remind, Interval(3*day))
 	d.expandPath("notify.webhook.url_file", &n.Webhook.URLFile)
+	d.expandPath("notify.ntfy.url_file", &n.Ntfy.URLFile)
+	d.expandPath("notify.gotify.url_file", &n.Gotify.URLFile)
 
 	m := &n.Mail
 	if m.Server == "" {

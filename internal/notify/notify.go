@@ -1,4 +1,4 @@
-// Package notify tells people about problems of the backups, by webhook, by mail and on the desktop. It
+// Package notify tells people about problems of the backups, over HTTP, by mail and on the desktop. It
 // also sends pings to a service that raises an alarm if they stop (a dead man's switch).
 //
 // Messages contain no names, unless the setting details is on. Addresses and passwords are read from files at
@@ -145,8 +145,10 @@ type channel struct {
 
 // channels returns the channels that the settings turn on.
 func channels(c *config.Notify) (all []channel) {
-	if c.Webhook.URLFile != "" {
-		all = append(all, channel{"webhook", sendWebhook})
+	for _, r := range Receivers {
+		if *r.File(c) != "" {
+			all = append(all, channel{r.Name, r.send})
+		}
 	}
 	if c.Mail.Server != "" {
 		all = append(all, channel{"mail", sendMail})
@@ -248,7 +250,7 @@ func (n *Notifier) Ping(ctx context.Context, f config.Folder, failed bool) {
 			<-last.done
 		}
 
-		ping := func(ctx context.Context) error { return post(ctx, f.PingFile, suffix, nil) }
+		ping := func(ctx context.Context) error { return postToFile(ctx, f.PingFile, payload{suffix: suffix}) }
 		err := tryRepeatedly(life, retries, ping)
 		if err != nil && !errors.Is(life.Err(), context.Canceled) {
 			n.log.Warn("ping given up", zap.String("folder", f.Name), zap.Error(err))
@@ -280,7 +282,7 @@ type permanentError struct{ error }
 
 // Delivery is the result of a message in one channel.
 type Delivery struct {
-	Channel string `json:"channel"`         // "webhook", "mail" or "desktop"
+	Channel string `json:"channel"`         // "ntfy", "gotify", "webhook", "mail" or "desktop"
 	Error   string `json:"error,omitempty"` // "": it was accepted
 }
 

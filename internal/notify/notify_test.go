@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
@@ -216,5 +217,24 @@ func TestTest(t *testing.T) {
 	u = user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, "http://127.0.0.1:1/"+canary)}})
 	if all = Test(t.Context(), u); len(all) != 1 || !strings.Contains(all[0].Error, "connection refused") || strings.Contains(all[0].Error, canary) || strings.Contains(all[0].Error, "127.0.0.1:1/") {
 		t.Errorf("got %+v", all)
+	}
+}
+
+// ntfy and Gotify get the text for people, even if it is very long.
+func TestReadableText(t *testing.T) {
+	url, got := server(t, 200)
+	hook := config.NotifyWebhook{URLFile: secretFile(t, url)}
+	long := Notice{Change: Alert, Text: strings.Repeat("€", 2000)}
+
+	Send(t.Context(), user(config.Notify{Ntfy: hook}), long)
+	if body := receive(t, got).body; len(body) >= 4096 || !utf8.Valid(body) || !strings.HasPrefix(string(body), "€") {
+		t.Errorf("ntfy got %s", body)
+	}
+
+	Send(t.Context(), user(config.Notify{Gotify: hook}), long)
+	var m struct{ Title, Message string }
+	err := json.Unmarshal(receive(t, got).body, &m)
+	if err != nil || m.Title != "coffer: was this you?" || m.Message != long.Text {
+		t.Errorf("Gotify got %+v, %v", m, err)
 	}
 }

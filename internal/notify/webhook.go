@@ -2,13 +2,17 @@ package notify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"mime"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"coffer/internal/config"
 	"coffer/internal/env"
@@ -33,38 +37,118 @@ func send(req *http.Request) (*http.Response, error) {
 	return client.Do(req)
 }
 
-func sendWebhook(ctx context.Context, c *config.Notify, m Message) error {
+// Receiver is a kind of server that gets messages at a secret address.
+type Receiver struct {
+	Name    string
+	Example string                       // of an address
+	File    func(*config.Notify) *string // returns the setting that names the file with the address
+
+	encode func(Message) (payload, error)
+}
+
+// Receivers lists all kinds.
+var Receivers = []Receiver{
+	{"ntfy", "https://ntfy.sh/TOPIC", func(c *config.Notify) *string { return &c.Ntfy.URLFile }, forNtfy},
+	{"gotify", "https://HOST/message?token=TOKEN",
+		func(c *config.Notify) *string { return &c.Gotify.URLFile }, forGotify},
+	{"webhook", "https://HOST/PATH", func(c *config.Notify) *string { return &c.Webhook.URLFile }, forWebhook},
+}
+
+// payload is a request without its address. The zero value is a ping.
+type payload struct {
+	suffix string      // is appended to the path
+	header http.Header // overrides the usual headers
+	body   []byte
+}
+
+func forWebhook(m Message) (payload, error) {
 	body, err := json.Marshal(m)
+	return payload{body: body}, err
+}
+
+// forGotify follows https://gotify.net/docs/pushmsg. Phones show a message with a lower priority silently.
+func forGotify(m Message) (payload, error) {
+	title, text := m.titleAndText()
+	body, err := json.Marshal(map[string]any{"title": title, "message": text, "priority": 5})
+	return payload{body: body}, err
+}
+
+// forNtfy follows https://docs.ntfy.sh/publish. ntfy takes a body for an attachment if it has 4096 bytes, or is not
+// UTF-8.
+func forNtfy(m Message) (payload, error) {
+	const most = 4000
+	title, text := m.titleAndText()
+	if len(text) > most {
+		text = text[:most] + "…"
+	}
+
+	header := http.Header{"Content-Type": {"text/plain; charset=utf-8"}}
+	header.Set("Title", mime.QEncoding.Encode("utf-8", title))
+	return payload{header: header, body: []byte(strings.ToValidUTF8(text, "?"))}, nil
+}
+
+// titleAndText splits m after its first line. A test has no further line, but the receivers need a text.
+func (m *Message) titleAndText() (title, text string) {
+	title, text, _ = strings.Cut(m.Text, "\n")
+	return title, cmp.Or(text, "Problems with the backups will appear here.")
+}
+
+func (r Receiver) send(ctx context.Context, c *config.Notify, m Message) error {
+	p, err := r.encode(m)
 	if err != nil {
 		return fmt.Errorf("encoding a notification: %w", err)
 	}
-	return post(ctx, c.Webhook.URLFile, "", body)
+	return postToFile(ctx, *r.File(c), p)
 }
 
-// post sends JSON, or an empty body, to the address in a file. It appends suffix to the path, unless suffix is empty.
-func post(ctx context.Context, file, suffix string, body []byte) error {
+// Try sends a test message to an address that is not in the settings yet.
+func (r Receiver) Try(ctx context.Context, u *config.User, address string) error {
+	p, err := r.encode(message(u, Notice{Change: "test"}))
+	if err != nil {
+		return fmt.Errorf("encoding a notification: %w", err)
+	}
+	return postOnce(ctx, address, p)
+}
+
+// TryPing sends a ping to an address that is not in the settings yet.
+func TryPing(ctx context.Context, address string) error { return postOnce(ctx, address, payload{}) }
+
+func postOnce(ctx context.Context, address string, p payload) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return post(ctx, address, "the address", p)
+}
+
+// postToFile sends p to the address in a file.
+func postToFile(ctx context.Context, file string, p payload) error {
 	address, err := secret.Read(file)
 	if err != nil {
 		return fmt.Errorf("reading the address: %w", err)
 	}
+	return post(ctx, address, "the address in "+file, p)
+}
+
+// post sends p to a secret address. Errors contain name instead.
+func post(ctx context.Context, address, name string, p payload) error {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") {
-		return &permanentError{fmt.Errorf("%s holds no http:// or https:// address", file)}
+		return &permanentError{fmt.Errorf("%s is no http:// or https:// address", name)}
 	}
-	if suffix != "" {
-		u = u.JoinPath(suffix)
+	if p.suffix != "" {
+		u = u.JoinPath(p.suffix)
 	}
 
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, u.String(), bytes.NewReader(p.body))
 	if err != nil {
-		return &permanentError{fmt.Errorf("the address in %s is not valid", file)}
+		return &permanentError{fmt.Errorf("%s is not valid", name)}
 	}
 	req.Header = http.Header{"User-Agent": {"coffer"}, "Content-Type": {"application/json"}}
+	maps.Copy(req.Header, p.header)
 
 	resp, err := send(req)
 	if err != nil {
 		// The outermost error contains the secret address.
-		return fmt.Errorf("the address in %s does not answer: %w", file, errors.Unwrap(err))
+		return fmt.Errorf("%s does not answer: %w", name, errors.Unwrap(err))
 	}
 	defer resp.Body.Close()
 
@@ -75,7 +159,7 @@ func post(ctx context.Context, file, suffix string, body []byte) error {
 		return nil
 	}
 
-	err = fmt.Errorf("the address in %s answers %s", file, resp.Status)
+	err = fmt.Errorf("%s answers %s", name, resp.Status)
 	temporary := status >= 500 || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout
 	if temporary {
 		return err

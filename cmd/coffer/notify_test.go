@@ -1,0 +1,53 @@
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// An address is saved only after a good test, reaches the running service, and is never shown.
+func TestNotifyCommand(t *testing.T) {
+	var titles sync.Map // by path
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		titles.Store(r.URL.Path, r.Header.Get("Title"))
+		if r.URL.Path == "/wrong" {
+			w.WriteHeader(http.StatusForbidden)
+		}
+	}))
+	defer server.Close()
+	address := func(path string) string { return server.URL + path + "?token=canary" }
+	p := ready(t)
+	p.startsService()
+
+	s := p.types("notify", "ntfy")
+	s.Answers("(hidden):", address("/topic"))
+	s.Sees("✓ The server has accepted a test message.")
+	s.Ends(exitOK)
+	if got, _ := titles.Load("/topic"); got != "coffer: a test message" {
+		t.Errorf("the title is %q", got)
+	}
+
+	p.write("url", address("/wrong"))
+	shown := s.Text() + p.run(exitFailed, "notify", "ntfy", "--url-file", p.path("url"))
+	shown += p.run(exitUsage, "notify", "ntfy", address("/topic"))
+	shown += p.run(exitUsage, "notify", "ntfy", "--url-file", address("/topic"))
+	p.says("A test notification went to: ntfy", exitOK, "config", "test")
+
+	p.write("url", address("/ping"))
+	shown += p.run(exitOK, "notify", "ping", "--url-file", p.path("url"))
+	if _, pinged := titles.Load("/ping"); !pinged {
+		t.Error("there was no test ping")
+	}
+	saved, err := os.ReadFile(p.settings().Folders[0].PingFile)
+	if err != nil || strings.TrimSpace(string(saved)) != address("/ping") {
+		t.Errorf("saved %q, %v", saved, err)
+	}
+
+	if shown += p.Read(".config/coffer/coffer.toml"); strings.Contains(shown, "canary") {
+		t.Error(shown)
+	}
+}
