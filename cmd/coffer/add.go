@@ -28,7 +28,8 @@ func (a *app) addCommand() *cobra.Command {
 		Use:   "add PATH | --as PATH -- COMMAND",
 		Short: "Back up another folder, or a command's output",
 		Long: `Add backs up another folder or file from now on. A network share or a cloud drive that is
-mounted below a folder is left out until you add it.
+mounted below a folder is left out until you add it. In the home folder of any user, caches
+and trash are left out.
 
 It also saves what the apps in the folder store: the volumes of Docker projects, and a dump of
 each running PostgreSQL, MariaDB or MySQL server. Add the folder again to find new ones.

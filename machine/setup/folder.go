@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/user"
 	"path/filepath"
 	"slices"
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/osfs"
 	"coffer/internal/calendar"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -16,7 +18,7 @@ import (
 	"coffer/machine/apps"
 )
 
-// NewFolder returns the settings to back up a path. For the home folder and the whole machine, it
+// NewFolder returns the settings to back up a path. For home folders and the whole machine, it
 // excludes caches and deleted files.
 func NewFolder(path string) (config.Folder, error) {
 	if err := readable(path); err != nil {
@@ -26,16 +28,37 @@ func NewFolder(path string) (config.Folder, error) {
 		return config.Folder{}, fmt.Errorf("%s: %w", path, err)
 	}
 	f := config.Folder{Path: config.FolderName(path)}
-	home, _ := os.UserHomeDir()
-	switch path {
-	case "/":
+	switch {
+	case path == "/":
 		f.Exclude = systemJunk
 		f.ExcludeCaches = true
-	case home:
+	case slices.Contains(homeParents, path):
+		for _, pattern := range homeJunk {
+			f.Exclude = append(f.Exclude, "/*"+pattern)
+		}
+		f.ExcludeCaches = true
+	case isHome(path):
 		f.Exclude = homeJunk
 		f.ExcludeCaches = true
 	}
 	return f, nil
+}
+
+// homeParents are the usual folders that contain all home folders.
+var homeParents = []string{"/home", "/var/home", "/Users"}
+
+// isHome reports whether path is the home folder of any user.
+func isHome(path string) bool {
+	if own, _ := os.UserHomeDir(); path == own || slices.Contains(homeParents, filepath.Dir(path)) {
+		return true
+	}
+
+	dir, err := osfs.Stat(path)
+	if err != nil {
+		return false
+	}
+	owner, err := user.LookupId(fmt.Sprint(dir.UID))
+	return err == nil && filepath.Clean(owner.HomeDir) == path
 }
 
 // systemJunk is excluded from the backup of a whole machine: virtual file systems, temporary files,

@@ -1,0 +1,30 @@
+package setup
+
+import (
+	"os/user"
+	"testing"
+
+	"coffer/internal/ignore"
+	"coffer/test/need"
+)
+
+func TestHomesOfOthers(t *testing.T) {
+	need.Root(t)
+	t.Setenv("HOME", t.TempDir())
+	root, err := user.LookupId("0")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for path, inside := range map[string]string{root.HomeDir: "", "/home": "anna/"} {
+		f, err := NewFolder(path)
+		rules := ignore.Folder(path, f.Exclude)
+		onlyCaches := rules.Excludes(inside+".cache/x", false) && !rules.Excludes(inside+"work/.cache/x", false)
+		if err != nil || !f.ExcludeCaches || !onlyCaches {
+			t.Errorf("%s: %+v, %v", path, f, err)
+		}
+	}
+	if !isHome("/home/anna") || isHome("/home/anna/work") || isHome(t.TempDir()) {
+		t.Error("isHome is wrong")
+	}
+}
