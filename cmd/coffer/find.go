@@ -224,7 +224,7 @@ func (a *app) printChanges(path string, changes []history.Changed, flags string)
 		if i == 0 {
 			fmt.Fprint(t, "\nChanges:\n")
 		}
-		text := changeText(changes[i].Added, changes[i].Changed, changes[i].Deleted)
+		text := changeText(changes[i])
 		fmt.Fprintf(t, "  %s\t%s\n", shown, human.Printable(text))
 	}
 	if len(changes) > fewLines {

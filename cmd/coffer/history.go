@@ -52,7 +52,7 @@ func (a *app) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	t := a.table()
 	shown := moments(all)
 	for i, b := range all {
-		changes := changeText(b.Added, b.Changed, b.Deleted)
+		changes := changeText(b)
 		if changes == "" {
 			// This is the first backup, or only times and permissions changed.
 			changes = human.Count(b.Files, "file") + ", " + human.Size(b.Bytes)
@@ -111,12 +111,12 @@ func moments(all []history.Changed) []string {
 	return human.Moments(times, time.Now())
 }
 
-// changeText lists changed, added and deleted files, at most three of each kind.
-func changeText(added, changed, deleted []string) string {
+// changeText lists changed, added, deleted and left-out files, at most three of each kind.
+func changeText(c history.Changed) string {
 	kinds := []struct {
 		verb  string
 		names []string
-	}{{"changed", changed}, {"added", added}, {"deleted", deleted}}
+	}{{"changed", c.Changed}, {"added", c.Added}, {"deleted", c.Deleted}, {"left out", c.LeftOut}}
 
 	var parts []string
 	for _, kind := range kinds {

@@ -154,6 +154,7 @@ func (w *Web) changes(r *http.Request) (page, error) {
 		kind("Changed", c.Changed, c.Time),
 		kind("Added", c.Added, c.Time),
 		kind("Deleted", c.Deleted, c.Since),
+		kind("Left out", c.LeftOut, c.Since),
 	}
 	body := map[string]any{"Folder": p.Then(c.Time), "Backup": c, "Files": int(c.Files), "Kinds": kinds}
 	return page{Name: "changes", Title: "What changed", Body: body}, err

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"coffer/internal/config"
+	"coffer/test/need"
+	"coffer/test/testmount"
+)
+
+// The settings of each backup decide what it has left out. Later settings do not change the past.
+func TestHistoryOfLeftOutFiles(t *testing.T) {
+	p := ready(t)
+	large := strings.Repeat("x", 2000)
+	for _, name := range []string{"gone", "grows", "raw/a", "cache/deep/b"} {
+		p.write("d/"+name, "x")
+	}
+	p.write("d/large", large)
+	p.run(exitOK, "backup")
+
+	p.check(os.Remove(p.path("d/gone")))
+	p.write("d/cache/CACHEDIR.TAG", "Signature: 8a477f597d28d172789f06886806bc55")
+	p.run(exitOK, "skip", "raw/")
+	p.run(exitOK, "backup")
+
+	p.write("d/grows", large)
+	p.check(config.Edit(p.open().File, func(u *config.User) {
+		u.Folders[0].Exclude = []string{"gone"}
+		u.Folders[0].ExcludeLarger = 1000
+	}))
+	p.run(exitOK, "backup")
+
+	p.says("deleted d/gone, left out d/cache/deep/b, d/raw/a\n", exitOK, "history")
+	p.says("added raw/a, left out grows, large\n", exitOK, "history", p.path("d"))
+}
+
+func TestHistoryOfOtherFileSystem(t *testing.T) {
+	need.Mounts(t)
+	p := ready(t)
+	p.write("d/gone", "x")
+	p.check(os.Mkdir(p.path("d/disk"), 0o700))
+	p.check(testmount.Mount("tmpfs", p.path("d/disk"), "tmpfs", 0, ""))
+	defer func() { p.check(testmount.Unmount(p.path("d/disk"), testmount.Detach)) }()
+	p.write("d/disk/a", "x")
+	p.run(exitOK, "backup")
+
+	p.check(os.Remove(p.path("d/gone")))
+	p.check(config.Edit(p.open().File, func(u *config.User) { u.Folders[0].OneFileSystem = true }))
+	p.run(exitOK, "backup")
+	p.says("deleted gone, left out disk/a\n", exitOK, "history", p.path("d"))
+}
