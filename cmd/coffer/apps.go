@@ -3,13 +3,50 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
 	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/machine/history"
+	"coffer/machine/setup"
 )
+
+// offerDumps adds a dump to the settings of a setup for each database server in their folders, unless the user declines
+// or the dump fails. Then the status keeps warning of this server.
+func (a *app) offerDumps(ctx context.Context, f *setupFlags, settings *config.User) error {
+	chosen := config.User{Folders: slices.Clone(settings.Folders)}
+	for i, folder := range chosen.Folders {
+		chosen.Folders[i].Path = absolute(folder.Path)
+	}
+
+	for _, s := range apps.Undumped(ctx, &chosen) {
+		if !f.yes && a.interactive() {
+			wanted, err := a.yes(ctx, fmt.Sprintf("Save a dump of your %s server each night?\n"+
+				"It runs in %s. Copies of its files may not work.", s.Name, config.FolderName(s.Dir)))
+			if err != nil {
+				return err
+			}
+			if !wanted {
+				continue
+			}
+		}
+
+		a.working("Trying the dump")
+		var notes machine.Findings
+		dump, works := setup.TryDump(ctx, settings, s, nil, &notes)
+		if !works {
+			a.warn(notes)
+			continue
+		}
+		settings.Folders = append(settings.Folders, dump)
+		a.printText("A dump of the %s server will be backed up each night, as %s.",
+			s.Name, config.FolderName(dump.Path))
+	}
+	return nil
+}
 
 // noteHowToLoadDumps prints a command for each database server at or below a restored path. The command loads the
 // server's last dump up to until, because a restore of files does not fill a database.
@@ -32,8 +69,8 @@ func (a *app) noteHowToLoadDumps(
 
 		// The command names the backup, because the service may save a dump of the new, empty server meanwhile.
 		a.note("! The %s server of %s needs the dump of %s. Start only %s, then:\n"+
-			"  %scoffer restore %s --at %s --to - | %[5]s%[8]s",
+			"  %scoffer load %s --at %s%s",
 			s.Name, config.FolderName(s.Dir), shownTime(v.Time), cmp.Or(s.Container, "the server"),
-			apps.Sudo(), shellPath(f.Path), v.Backup.ID[:8], s.Load())
+			apps.Sudo(), shellPath(f.Path), v.Backup.ID[:8], h.Flags())
 	}
 }

@@ -87,7 +87,7 @@ func (a *app) addCommands(root *cobra.Command) {
 	add("Where", a.targetCommand())
 	add("Way in", a.passwordCommand(), a.friendsCommand(), a.keyCommand(), a.heirsCommand())
 	add("Less often", a.historyCommand(), a.mountCommand(), a.checkCommand(), a.forgetCommand(), a.importCommand(),
-		a.s3Command(), a.notifyCommand(), a.configCommand(), a.serviceCommand(), a.offCommand())
+		a.loadCommand(), a.s3Command(), a.notifyCommand(), a.configCommand(), a.serviceCommand(), a.offCommand())
 	root.AddCommand(a.manCommand(), a.containerCommand())
 }
 

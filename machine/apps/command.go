@@ -64,6 +64,11 @@ func ReadOutput(ctx context.Context, f config.Folder, read func(io.Reader) error
 func run(ctx context.Context, username string, args []string, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, commandTime)
 	defer cancel()
+	return runUnlimited(ctx, username, args, in, out)
+}
+
+// runUnlimited is like [run], without a time limit.
+func runUnlimited(ctx context.Context, username string, args []string, in io.Reader, out io.Writer) error {
 	cmd, err := prepare(ctx, username, args)
 	if err != nil {
 		return err

@@ -43,10 +43,12 @@ func TestMySQL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m.Write("dump", dump.String())
 
 	m.Sh("mysql -u root -e 'delete from shop.t'")
-	m.Sh(servers[0].Load() + " <dump")
+	err = servers[0].Load(t.Context(), io.NewSectionReader(bytes.NewReader(dump.Bytes()), 0, int64(dump.Len())))
+	if err != nil {
+		t.Fatal(err)
+	}
 	if got := m.Sh("mysql -u root -N -e 'select count(*) from shop.t'"); strings.TrimSpace(got) != "2" {
 		t.Errorf("%q rows are back, want 2", got)
 	}

@@ -41,8 +41,8 @@ const whereMariaDB = "select @@datadir from dual where version() like '%MariaDB%
 // kinds lists the servers that coffer can dump.
 var kinds = []*Kind{
 	{"PostgreSQL", "PG_VERSION", `PGUSER="${POSTGRES_USER:-postgres}" `,
-		"pg_dumpall --clean --if-exists", "psql -d postgres", " -wXAt", "show data_directory;", "postgres",
-		postgresScript},
+		"pg_dumpall --clean --if-exists", "PGAPPNAME=coffer psql -d postgres", " -wXAt", "show data_directory;",
+		"postgres", postgresScript},
 	{"MariaDB", "ibdata1", `MYSQL_PWD="${MARIADB_ROOT_PASSWORD:-$MYSQL_ROOT_PASSWORD}" `,
 		"mariadb-dump" + mysqlDump, "mariadb -u root", " -N", whereMariaDB, "mysql", mariaDBScript},
 	{"MySQL", "ibdata1", `MYSQL_PWD="$MYSQL_ROOT_PASSWORD" `,
@@ -118,18 +118,6 @@ func (s Server) inspectDir() (owner uint32, pidLines []string, ok bool) {
 	ok = d.Stat(".", &dir) == nil && d.Stat(s.mark, &mark) == nil && mark.UID == dir.UID
 	b, _ := d.ReadSmall("postmaster.pid", 4096) // it may be a FIFO, or endless
 	return dir.UID, strings.Split(string(b), "\n"), ok
-}
-
-// Load returns the shell line that loads a dump from its standard input into the server.
-func (s Server) Load() string {
-	args := s.command(s.client)
-	if s.runAs != "" {
-		args = append([]string{"setsid", "-w", "runuser", "-u", s.runAs, "--"}, args...) // a dump can run commands
-	}
-	for i := range args {
-		args[i] = human.ShellWord(args[i])
-	}
-	return strings.Join(args, " ")
 }
 
 // Find returns the running servers whose folders want accepts. Each server works in its folder, so Find looks at the

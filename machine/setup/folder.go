@@ -107,32 +107,11 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 		notes.Warn("apps", "", "This Docker project may store files elsewhere, but Docker does not answer: %v", err)
 	}
 
-	// Each server whose dump works in a trial gets a dump. Without any schedule in the settings, it is saved at night.
 	for _, s := range servers {
-		dump := s.Dump()
-		err := s.Err
-		dump.Schedule = folder.Schedule
-		if len(folder.Schedule)+len(u.Schedule) == 0 {
-			dump.Schedule = []string{"03:00"}
-		}
-		if _, statErr := os.Lstat(dump.Path); statErr == nil {
-			err = fmt.Errorf("a file has its name, %s", dump.Path)
-		}
-
-		var size int64
-		var took time.Duration
-		if err == nil {
-			size, took, err = apps.TryCommand(ctx, dump)
-		}
-		what := fmt.Sprintf("%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name)
-		if err != nil {
-			notes.Warn("apps", "", "%s, and coffer cannot save a dump: %v", what, err)
+		dump, works := TryDump(ctx, u, s, folder.Schedule, &notes)
+		if !works {
 			continue
 		}
-
-		notes.OK("apps", "%s, so coffer saves a dump", what)
-		notes[len(notes)-1].Fix = fmt.Sprintf("Tried it: %s in %s. To save one now: coffer backup %s",
-			human.Size(size), took.Round(time.Second), human.ShellWord(dump.Path))
 
 		isServer := func(p string) bool {
 			rel, _ := config.Within(p, s.Dir)
@@ -153,4 +132,37 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 	return slices.DeleteFunc(all, func(f config.Folder) bool {
 		return slices.ContainsFunc(u.Folders, func(known config.Folder) bool { return known.Path == absPath(f) })
 	}), notes
+}
+
+// TryDump runs the dump of a server once, and adds the result to notes. It returns the settings that save the dump.
+// Without any schedule, it is saved at night.
+func TryDump(
+	ctx context.Context, u *config.User, s apps.Server, schedule []string, notes *machine.Findings,
+) (dump config.Folder, works bool) {
+	dump = s.Dump()
+	dump.Schedule = schedule
+	if len(schedule)+len(u.Schedule) == 0 {
+		dump.Schedule = []string{"03:00"}
+	}
+
+	err := s.Err
+	if _, statErr := os.Lstat(dump.Path); statErr == nil {
+		err = fmt.Errorf("a file has its name, %s", dump.Path)
+	}
+	var size int64
+	var took time.Duration
+	if err == nil {
+		size, took, err = apps.TryCommand(ctx, dump)
+	}
+
+	what := fmt.Sprintf("%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name)
+	if err != nil {
+		notes.Warn("apps", "", "%s, and coffer cannot save a dump: %v", what, err)
+		return dump, false
+	}
+
+	notes.OK("apps", "%s, so coffer saves a dump", what)
+	(*notes)[len(*notes)-1].Fix = fmt.Sprintf("Tried it: %s in %s. To save one now: coffer backup %s",
+		human.Size(size), took.Round(time.Second), human.ShellWord(dump.Path))
+	return dump, true
 }

@@ -56,7 +56,20 @@ func (m *machine) rehearse() (string, error) {
 
 // loadLine returns the command that a restore prints for a dump.
 func loadLine(restore string) string {
-	return regexp.MustCompile(`coffer restore \S+(db|postgres)\.sql .*`).FindString(restore)
+	return regexp.MustCompile(`coffer load \S+(db|postgres)\.sql .*`).FindString(restore)
+}
+
+// offersDump sets up further machines whose folder contains the server of m.
+func (m *machine) offersDump(server string) {
+	for answer, want := range map[string]bool{"y": true, "n": false} {
+		dir := m.T.TempDir()
+		s := m.Types("env", "XDG_STATE_HOME="+dir, "coffer", "--config", dir+"/settings", "setup", "--folder", "src",
+			"--target", m.T.TempDir(), "--paper-key", dir+"/key")
+		s.Answers("Save a dump of your "+server+" server each night?", answer).Ends(0)
+		if got := m.Succeeds("grep", "src/db.sql", dir+"/settings"); got != want {
+			m.T.Errorf("after %q, the settings have a dump: %t", answer, got)
+		}
+	}
 }
 
 const (
@@ -91,6 +104,7 @@ func TestDatabaseServers(t *testing.T) {
 			server := serve()
 			m.Sh(c.sql + " " + c.user + " <<'END'\n" + c.shop + "\nEND")
 
+			m.offersDump(c.name)
 			m.outputs("coffer status || :", "~/src/db is a "+c.name+" server. Copies of its files may not work.", "coffer add "+m.Path("src/db"))
 			m.outputs("coffer add src/db", "so coffer saves a dump.\n  Tried it: ")
 			if got := m.outputs("coffer status || coffer add src || :", "backed up already"); strings.Contains(got, "its files") {
@@ -111,15 +125,36 @@ func TestDatabaseServers(t *testing.T) {
 			m.outputs(bad("head -c 500000")+" || :", "its dump is cut off")
 
 			load := loadLine(m.outputs("coffer restore src --exact; ls src", "db\n", "server of ~/src/db needs the dump of "))
+			m.outputs("coffer history src", "left out db/")
 			server.Stop()
+			m.outputs("! "+load+" --yes", "Start it, and try again.")
 			serve()
 			m.Sh("coffer backup src/db.sql") // a dump of the empty server
-			m.Sh(load)
-			m.outputs("echo 'select count(*) from a' | "+c.sql+" shop", "20000")
+			m.outputs(load+" --yes", "✓ The "+c.name+" server in ")
+			count := "echo 'select count(*) + 100000 from a' | " + c.sql + " shop"
+			m.outputs(count, "120000")
+
+			// Data is replaced only with consent.
+			m.Sh("echo 'insert into a select * from a' | " + c.sql + " shop")
+			m.outputs("! "+load, "add --yes")
+			m.Types("bash", "-c", load).Answers("There is no undo.", "n").Ends(1)
+			if c.name == "PostgreSQL" {
+				connect := "coproc " + c.sql + " shop; echo 'select 1;' >&${COPROC[1]}; read -u ${COPROC[0]}"
+				m.outputs(connect+"; ! "+load+" --yes", "Other programs use these databases: shop")
+				m.waitFor(c.sql +
+					` postgres -c "select count(*) from pg_stat_activity where datname = 'shop'" | grep -x 0`)
+			}
+			m.outputs(count, "140000")
+			m.Types("bash", "-c", load).Answers("There is no undo.", "y").Ends(0)
+			m.outputs(count, "120000")
 
 			m.Sh(bad(`sed "s/^CREATE TABLE/CREATE FABLE/"`))
 			if _, err := m.rehearse(); !daemontest.IsDamage(err) {
 				t.Errorf("rehearsal of a bad dump: %v", err)
+			}
+			got := m.outputs("! coffer load src/db --yes", "only a part of its data", "FABLE")
+			if strings.Contains(got, "✓") {
+				t.Errorf("load of a bad dump: %s", got)
 			}
 		})
 	}

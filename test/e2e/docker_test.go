@@ -65,7 +65,7 @@ chown postgres shop/postgres; touch shop/compose.yaml uploads/photo`)
 	}
 	load := loadLine(m.outputs(`coffer restore shop uploads --at "$(date -d '1 min' '+%F %H:%M')"; ls uploads/photo; install -d -o postgres shop/postgres`, "Start only shop_db, then:"))
 	postgres()
-	m.Sh(load)
+	m.Sh(load + " --yes")
 	m.outputs("docker exec shop_db psql -U owner -Atc 'select count(*) from a' shop", "20000")
 }
 

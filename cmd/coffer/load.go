@@ -1,0 +1,119 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/machine"
+	"coffer/machine/apps"
+	"coffer/machine/history"
+)
+
+func (a *app) loadCommand() *cobra.Command {
+	var f fromFlags
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "load PATH",
+		Short: "Load a dump into its database server",
+		Long: `Load replaces the data in a running PostgreSQL, MariaDB or MySQL server with a dump from the
+backups. PATH is the dump, or the folder of the server. Stop the apps that use the server first.
+
+It asks before it changes anything, and stops at the first error. There is no undo.`,
+		Example: "  coffer load /var/lib/mysql.sql --at yesterday",
+		Args:    arguments(1, 1),
+		RunE: a.onOrVisit(&f, func(ctx context.Context, m *machine.Machine, args []string) error {
+			return a.load(ctx, m, absolute(args[0]), &f, yes)
+		}),
+	}
+	f.add(cmd)
+	f.addVisit(cmd)
+	cmd.Flags().BoolVar(&yes, "yes", false, "replace the data without asking")
+	return cmd
+}
+
+// load loads a dump into its server. Without yes, it asks first.
+func (a *app) load(ctx context.Context, m *machine.Machine, path string, f *fromFlags, yes bool) error {
+	server, path, err := dumpAt(m.Settings, path)
+	if err != nil {
+		return err
+	}
+	until, err := f.until()
+	if err != nil {
+		return err
+	}
+	h, err := a.history(ctx, m, f)
+	if err != nil {
+		return err
+	}
+	plan, err := h.Plan(ctx, history.RestoreOptions{Path: path, At: until, To: "-"})
+	if err != nil {
+		return explainNotBackedUp(ctx, h, path, until, err)
+	}
+	part := plan.Parts[0]
+	dump, err := part.Repo().ReadFile(ctx, part.Backup, part.Inside)
+	if err != nil {
+		return err
+	}
+
+	name, err := server.Identify(ctx)
+	if err != nil {
+		return hint(err, "Start it, and try again. Nothing was changed.")
+	}
+	what := fmt.Sprintf("the dump of %s (%s)", shownTime(part.Time), human.Size(dump.Size()))
+	if !yes {
+		question := fmt.Sprintf("Load %s into %s?\nIt replaces the databases and passwords that it contains. "+
+			"There is no undo.", what, name)
+		for _, g := range plan.Gaps {
+			question += "\n! " + g.Text
+		}
+		if err := a.confirmLoad(ctx, question); err != nil {
+			return err
+		}
+	}
+
+	a.note("Checking and loading %s.", what)
+	err = server.Load(ctx, dump)
+	if errors.Is(err, apps.ErrPartlyLoaded) {
+		// This is no hint, because an interruption replaces the error.
+		a.note("! Do not use the server until a load has succeeded.")
+	}
+	if err != nil {
+		return err
+	}
+	done := human.Sentence(name + " has loaded " + what)
+	return a.conclude(done, done, plan.Gaps)
+}
+
+// confirmLoad returns an error unless the user agrees.
+func (a *app) confirmLoad(ctx context.Context, question string) error {
+	if !a.interactive() {
+		return hint(usagef("the dump would replace the data in the server"), "If you want this, add --yes.")
+	}
+
+	sure, err := a.sure(ctx, question)
+	if err == nil && !sure {
+		return errors.New("nothing was changed")
+	}
+	return err
+}
+
+// dumpAt finds a server and the path of its dump in the settings. path is this dump, or the folder of the server.
+func dumpAt(u *config.User, path string) (s apps.Server, dump string, err error) {
+	remedy := "For the output of your own command: coffer restore " + shellPath(path) + " --to - | PROGRAM"
+	for _, f := range u.Folders {
+		s, isDump := apps.Of(f)
+		if !isDump {
+			continue
+		}
+		if path == f.Path || path == s.Dir {
+			return s, f.Path, nil
+		}
+		remedy = fmt.Sprintf("For %s: coffer load %s\n%s", s.Name, shellPath(f.Path), remedy)
+	}
+	return s, "", hint(usagef("the settings name no database server for %s", config.FolderName(path)), remedy)
+}

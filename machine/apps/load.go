@@ -1,0 +1,136 @@
+package apps
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"coffer/internal/errhint"
+)
+
+// ErrPartlyLoaded means that a load has begun, and has not ended well.
+var ErrPartlyLoaded = errors.New("the server may have only a part of its data now")
+
+// Identify returns a name for the server that answers now. On a new machine, its folder may differ from Dir.
+func (s Server) Identify(ctx context.Context) (string, error) {
+	dir, err := s.query(ctx, s.dirQuery)
+	if err != nil {
+		return "", fmt.Errorf("connecting to the %s server: %w", s.Name, err)
+	}
+	if dir == "" {
+		return "", fmt.Errorf("the server that answers is not %s", s.Name)
+	}
+	return fmt.Sprintf("the %s server in %s", s.Name, cmp.Or(s.Container, dir)), nil
+}
+
+// Load replaces the data in the server with a dump, and stops at the first error. Unless the error is
+// [ErrPartlyLoaded], the server is unchanged.
+func (s Server) Load(ctx context.Context, dump *io.SectionReader) error {
+	// A dump begins by deleting data, so all of it must be readable.
+	var whole Output
+	_, err := io.Copy(&whole, io.NewSectionReader(dump, 0, dump.Size()))
+	if err = cmp.Or(err, whole.Err()); err != nil {
+		return fmt.Errorf("reading the dump: %w", err)
+	}
+
+	options := " --skip-force --max-allowed-packet=1G"
+	var replacements map[string]string
+	if s.rehearsal == postgresScript {
+		options = " -wXq -v ON_ERROR_STOP=1 -v VERBOSITY=terse"
+		if replacements, err = s.preparePostgres(ctx); err != nil {
+			return err
+		}
+	}
+
+	// If the client ends before the dump, the writer fails.
+	out, in := io.Pipe()
+	var writer errgroup.Group
+	writer.Go(func() error {
+		defer in.Close()
+		return replaceStatements(in, dump, replacements)
+	})
+	clientErr := runUnlimited(ctx, s.runAs, s.command(s.client+options), out, io.Discard)
+	out.Close()
+	writeErr := writer.Wait()
+	if err := cmp.Or(clientErr, writeErr); err != nil {
+		return fmt.Errorf("%w: %s", ErrPartlyLoaded, cmp.Or(serverError.FindString(err.Error()), err.Error()))
+	}
+	return nil
+}
+
+// serverError finds the reason in the output of a client, which may also repeat a statement with its data.
+var serverError = regexp.MustCompile(`ERROR(:| \d+).*`)
+
+const (
+	// otherClients prints the databases that other programs use.
+	otherClients = `select string_agg(distinct datname, ', ') from pg_stat_activity
+		where backend_type = 'client backend' and application_name <> 'coffer';`
+
+	// roleStatements prints the lines with which a dump would recreate the existing roles.
+	roleStatements = `select format(E'DROP ROLE IF EXISTS %I;\nCREATE ROLE %1$I;', rolname) from pg_roles
+		where rolname !~ '[[:cntrl:]]';`
+
+	searchPath = "SELECT pg_catalog.set_config('search_path', '%s', false);\n"
+)
+
+// preparePostgres checks that the databases can be dropped. It returns the lines of a dump that would fail, with their
+// replacements.
+func (s Server) preparePostgres(ctx context.Context) (map[string]string, error) {
+	inUse, err := s.query(ctx, otherClients)
+	if err != nil {
+		return nil, fmt.Errorf("listing the clients of the server: %w", err)
+	}
+	if inUse != "" {
+		return nil, errhint.With(fmt.Errorf("other programs use these databases: %s", inUse),
+			"Stop them, and try again. Nothing was changed.")
+	}
+
+	// Some extensions, such as those of Immich, need a search path.
+	replacements := map[string]string{fmt.Sprintf(searchPath, ""): fmt.Sprintf(searchPath, "public")}
+
+	// Nobody can drop the present role, or the owner of another database. The dump sets their attributes anyway.
+	roles, err := s.query(ctx, roleStatements)
+	if err != nil {
+		return nil, fmt.Errorf("listing the roles of the server: %w", err)
+	}
+	for statement := range strings.Lines(roles + "\n") {
+		replacements[statement] = "\n"
+	}
+	return replacements, nil
+}
+
+// replaceStatements copies a dump, and replaces whole lines. It never changes the rows of a table, and never passes on
+// the beginning of a line whose end is unreadable.
+func replaceStatements(to io.Writer, dump io.Reader, replacements map[string]string) error {
+	const buffer = 1 << 20
+	r := bufio.NewReaderSize(dump, buffer)
+	w := bufio.NewWriterSize(to, buffer)
+	inRows := false
+	for {
+		line, readErr := r.ReadString('\n')
+		if readErr != nil && readErr != io.EOF {
+			return errors.Join(fmt.Errorf("reading the dump: %w", readErr), w.Flush())
+		}
+
+		if inRows {
+			inRows = line != "\\.\n"
+		} else {
+			inRows = strings.HasSuffix(line, " FROM stdin;\n")
+			line = cmp.Or(replacements[line], line)
+		}
+
+		if _, err := w.WriteString(line); err != nil {
+			return err
+		}
+		if readErr == io.EOF {
+			return w.Flush()
+		}
+	}
+}

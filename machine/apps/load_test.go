@@ -1,0 +1,25 @@
+package apps
+
+import (
+	"errors"
+	"io"
+	"strings"
+	"testing"
+)
+
+func TestRowsAreNotReplaced(t *testing.T) {
+	const rows = "COPY t (a) FROM stdin;\nold\n\\.\n"
+	var got strings.Builder
+	err := replaceStatements(&got, strings.NewReader("old\n"+rows+"old\nend"), map[string]string{"old\n": "new\n"})
+	if err != nil || got.String() != "new\n"+rows+"new\nend" {
+		t.Errorf("%q, %v", &got, err)
+	}
+}
+
+func TestCutDumpIsNotLoaded(t *testing.T) {
+	dump := strings.NewReader("-- MariaDB dump 10\nDROP TABLE a;\n")
+	err := Server{Kind: &Kind{client: "false"}}.Load(t.Context(), io.NewSectionReader(dump, 0, dump.Size()))
+	if err == nil || errors.Is(err, ErrPartlyLoaded) {
+		t.Error(err)
+	}
+}
