@@ -60,8 +60,9 @@ type interruption struct {
 }
 
 // strangersEntry is the card of another user, whose account is the wrong one.
-const strangersEntry = `{"repository":"0123456789abcdef0123456789abcdef","claim":"00000001-0123456789abcdef",` +
-	`"card":"the stranger's card"}`
+// Its fields are sorted, as in each note that a phone writes.
+const strangersEntry = `{"card":"the stranger's card","claim":"00000001-0123456789abcdef",` +
+	`"repository":"0123456789abcdef0123456789abcdef"}`
 
 func newStoryWorld(t *testing.T, verbose bool) *storyWorld {
 	w := &storyWorld{t: t, verbose: verbose, drive: newCloud(), wrongDrive: newCloud(), account: new(userAccount)}
