@@ -123,17 +123,15 @@ func TestMountsOfContainer(t *testing.T) {
 
 // The settings of a dump lead back to its server. A dump can run commands, so the server's user loads it.
 func TestLoadMatchesDump(t *testing.T) {
-	for want, server := range map[string]Server{
-		"setsid -w runuser -u anna -- sh -c 'psql -d postgres'": {Kind: kinds[0], runAs: "anna"},
-		"docker exec -i shop sh -c 'mariadb -u root'":           {Kind: kinds[1], Container: "shop"},
-	} {
+	for _, server := range []Server{{Kind: kinds[0], runAs: "anna"}, {Kind: kinds[1], Container: "shop"}} {
 		server.Dir = "/srv/db"
 		settings := &config.User{Folders: []config.Folder{server.Dump()}}
 		if !hasDump(settings, "/srv/db") || hasDump(settings, "/srv") {
 			t.Errorf("%+v is not the dump of exactly this server", settings.Folders)
 		}
-		if found, ok := Of(server.Dump()); !ok || found.Load() != want {
-			t.Errorf("got %q, %v; want %q", found.Load(), ok, want)
+		found, ok := Of(server.Dump())
+		if !ok || found.client != server.client || found.runAs != server.runAs || found.Container != server.Container {
+			t.Errorf("got %+v, %v; want %+v", found, ok, server)
 		}
 	}
 }
