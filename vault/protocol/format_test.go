@@ -2,6 +2,7 @@ package protocol
 
 import (
 	"bytes"
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
@@ -12,6 +13,8 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"unicode"
@@ -190,9 +193,20 @@ func TestGroupVersions(t *testing.T) {
 	}
 }
 
-// A later Go knows more characters. Older machines would refuse each membership and record with such a name.
-func TestNamesDoNotGrow(t *testing.T) {
-	if unicode.Version != "15.0.0" {
-		t.Error("CheckName must refuse the characters that Unicode 15.0 lacks; see rangetable.Assigned in x/text")
+// A name may contain exactly the characters that PROTOCOL.md allows, whatever version of Unicode Go has.
+func TestCharactersOfNames(t *testing.T) {
+	text := string(must(os.ReadFile("../PROTOCOL.md")))
+	forbidden := make([]bool, unicode.MaxRune+1)
+	for _, match := range regexp.MustCompile(`U\+(\w+)(?:-(\w+))?`).FindAllStringSubmatch(text, -1) {
+		last := must(strconv.ParseInt(cmp.Or(match[2], match[1]), 16, 32))
+		for r := must(strconv.ParseInt(match[1], 16, 32)); r <= last; r++ {
+			forbidden[r] = true
+		}
+	}
+
+	for r, want := range forbidden {
+		if err := CheckName(string(rune(r))); (err != nil) != want {
+			t.Fatalf("%U: %v", r, err)
+		}
 	}
 }

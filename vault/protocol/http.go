@@ -11,7 +11,6 @@ import (
 	"net"
 	"net/http"
 	"strings"
-	"unicode"
 )
 
 // Version is the number in the highest paths of a server. The messages of a path never change: a new message, item or
@@ -73,7 +72,7 @@ func HostPort(address string) (string, error) {
 
 	// Without a port, only an IPv6 address may contain colons.
 	strayColons := lacksPort && strings.Contains(host, ":") && net.ParseIP(host) == nil
-	badText := len(address) > maxAddress || strings.ContainsFunc(address, isForbiddenInAddress)
+	badText := len(address) > maxAddress || unprintable.MatchString(address) || strings.ContainsAny(address, "/@ #?%,")
 	if host == "" || port == "" || strayColons || badText {
 		return "", fmt.Errorf("%q is not the address of a server", address)
 	}
@@ -82,10 +81,6 @@ func HostPort(address string) (string, error) {
 
 // maxAddress is the size of the longest address in bytes.
 const maxAddress = 100
-
-func isForbiddenInAddress(r rune) bool {
-	return !unicode.IsPrint(r) || strings.ContainsRune("/@ #?%,", r)
-}
 
 // Call sends a message to a server and decodes the answer. A [Refusal] is returned as an error.
 func Call(ctx context.Context, c *http.Client, address, path string, request, answer any) error {

@@ -9,10 +9,9 @@ import (
 	"crypto/x509"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"slices"
-	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
 	"coffer/ppss"
@@ -78,10 +77,14 @@ func (m *Membership) Threshold() int { return len(m.Friends)/2 + 1 }
 
 const maxName = 40
 
+// unprintable has the control characters, the marks of direction, and unusual spaces. The list is part of the protocol,
+// because all releases must agree on the valid names. The tables of package unicode grow with each version.
+var unprintable = regexp.MustCompile(`[\x00-\x1f\x7f-\xa0\xad\x{61c}\x{1680}\x{180e}\x{2000}-\x{200f}` +
+	`\x{2028}-\x{202f}\x{205f}-\x{206f}\x{3000}\x{feff}\x{fff0}-\x{fffb}\x{e0000}-\x{10ffff}]`)
+
 // CheckName returns an error unless programs can print a name. Control characters could hide a warning.
 func CheckName(s string) error {
-	unprintable := strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
-	if s == "" || len(s) > maxName || !utf8.ValidString(s) || unprintable {
+	if s == "" || len(s) > maxName || !utf8.ValidString(s) || unprintable.MatchString(s) {
 		return fmt.Errorf("%q is not a name: it needs 1 to %d bytes of printable characters", s, maxName)
 	}
 	return nil
