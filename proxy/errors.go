@@ -46,7 +46,7 @@ var responses = []struct {
 	// Damage has no status of 5xx, because clients would try again, with the same result.
 	{seal.ErrCorrupt, s3.ErrCorrupt},
 	{seal.ErrKey, s3.ErrCorrupt},
-	{seal.ErrVersion, s3.ErrCorrupt},
+	{seal.ErrVersion, s3.ErrCorrupt.WithMessage("This object needs a newer coffer.")},
 	{upstream.ErrDamaged, s3.ErrCorrupt},
 	{upstream.ErrNotExist, s3.ErrCorrupt},
 

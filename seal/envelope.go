@@ -159,7 +159,7 @@ func (k *Keys) openEnvelope(tag [32]byte, envelope string) (wireEnvelope, error)
 
 	suite := Suite(b[1])
 	if b[0] != envelopeVersion || !suite.known() {
-		return w, fmt.Errorf("envelope version %d, suite %d: %w", b[0], b[1], ErrVersion)
+		return w, fmt.Errorf("envelope version %d, suite %d: %w", b[0], b[1], ErrCorrupt)
 	}
 	keyID := [8]byte(b[envelopeKeyIDAt:])
 	if keyID != k.KeyID() {

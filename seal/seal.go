@@ -40,8 +40,8 @@ var ErrCorrupt = errors.New("object is corrupt")
 // ErrKey means that the object was sealed under another backup key or for another target.
 var ErrKey = errors.New("sealed under another backup key")
 
-// ErrVersion means that this release does not know the format.
-var ErrVersion = errors.New("unknown format version")
+// ErrVersion means that a header is authentic, but this release does not know its format. This is no damage.
+var ErrVersion = errors.New("the format needs a newer coffer")
 
 // Seal seals a small object and binds it to name. If name is empty, the object is not bound.
 func (k *Keys) Seal(name string, plain []byte) []byte {

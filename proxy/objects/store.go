@@ -236,7 +236,7 @@ func (s *Store) CheckRoom(removal bool) error {
 }
 
 // isDamage reports whether err means that the backend cannot return an object as this endpoint wrote it. Trying again
-// does not help.
+// does not help. [seal.ErrVersion] is no damage, so the object of a newer coffer stops a comparison.
 func (s *Store) isDamage(ctx context.Context, err error) bool {
 	// EIO means a bad sector, unless the whole disk is gone. A disk that still works can say that an unused name does
 	// not exist.
@@ -245,8 +245,7 @@ func (s *Store) isDamage(ctx context.Context, err error) bool {
 		return errors.Is(err, upstream.ErrNotExist)
 	}
 
-	doesNotOpen := errors.Is(err, seal.ErrCorrupt) || errors.Is(err, seal.ErrKey) || errors.Is(err, seal.ErrVersion)
-	return doesNotOpen || errors.Is(err, upstream.ErrDamaged)
+	return errors.Is(err, seal.ErrCorrupt) || errors.Is(err, seal.ErrKey) || errors.Is(err, upstream.ErrDamaged)
 }
 
 // missingOrDamaged reports whether err means that a file does not exist, or is [Store.isDamage].
