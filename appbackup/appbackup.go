@@ -159,7 +159,7 @@ type Status struct {
 }
 
 // Status returns at once, also during another call. It sends no request. The error is [ErrFailed] if StateDir cannot be
-// read, or is damaged. [Backup.TurnOff] removes a damaged state.
+// read, or is damaged. [Backup.TurnOff] removes a damaged state. After a downgrade, the error may be [ErrOutdated].
 func (b *Backup) Status() (Status, error) {
 	s, err := b.loadState()
 	if err != nil {

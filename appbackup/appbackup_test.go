@@ -312,7 +312,7 @@ func TestAccountFaults(t *testing.T) {
 		{note, fmt.Errorf("%w: signed out", ErrDenied), ErrDenied},
 		{note, fmt.Errorf("%w: of the app", ErrMoved), ErrOffline},
 		{"<html>", nil, ErrInput},
-		{`{"coffer":2,"backups":7}`, nil, ErrFailed},
+		{`{"coffer":2,"backups":7}`, nil, ErrOutdated},
 	} {
 		account.note = c.note
 		account.fault = func() error { return c.fault }

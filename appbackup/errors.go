@@ -13,6 +13,7 @@ import (
 	"coffer/seal"
 	"coffer/upstream"
 	"coffer/vault/client"
+	"coffer/vault/protocol"
 )
 
 // Code is the kind of an error. Test for it with [errors.Is], or get it with [errors.As]. The text of each error begins
@@ -54,6 +55,9 @@ const (
 	ErrNoTries Code = "no-tries"
 	// ErrWrongKey means that a key is typed correctly, but belongs to another backup.
 	ErrWrongKey Code = "wrong-key"
+	// ErrOutdated means that a newer version of the app has written the backup, the password, the note or StateDir.
+	// Nothing is damaged. The user must update the app.
+	ErrOutdated Code = "outdated"
 	// ErrFailed is any other error, for example of Export, of Import, or of the phone's own storage.
 	ErrFailed Code = "failed"
 )
@@ -73,7 +77,9 @@ var causes = []struct {
 	{upstream.ErrFull, ErrFull},
 	{upstream.ErrDenied, ErrDenied},
 	{upstream.ErrUnavailable, ErrOffline},
-	{report.ErrVersion, ErrFailed},
+	{report.ErrVersion, ErrOutdated},
+	{keyring.ErrVersion, ErrOutdated},
+	{protocol.ErrRecordVersion, ErrOutdated},
 	{report.ErrCorrupt, ErrDamaged},
 	{report.ErrNotExist, ErrDamaged},
 	{snapshot.ErrBadSnapshot, ErrDamaged},
@@ -109,6 +115,9 @@ func codeOf(err error) Code {
 	}
 	if _, ok := errors.AsType[*client.Unreachable](err); ok {
 		return ErrOffline
+	}
+	if _, ok := errors.AsType[*protocol.NewerFileError](err); ok {
+		return ErrOutdated
 	}
 
 	for _, cause := range causes {

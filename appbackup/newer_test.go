@@ -43,7 +43,7 @@ func TestUnknownFieldsStay(t *testing.T) {
 func TestNewerStateIsNotDamaged(t *testing.T) {
 	p, _ := firstPhone(t, newCloud(), nil)
 	p.writeState(`{"last": "another form", "version": 2}`)
-	wantCode(t, p.Run(t.Context()), ErrFailed, "newer version")
+	wantCode(t, p.Run(t.Context()), ErrOutdated, "newer version")
 }
 
 func TestNewerTargetIsNotChanged(t *testing.T) {
@@ -56,9 +56,9 @@ func TestNewerTargetIsNotChanged(t *testing.T) {
 	must(t, err)
 	before := drive.size()
 
-	wantCode(t, p.say("tuesday"), ErrFailed, "newer version")
-	wantCode(t, p.Delete(t.Context(), id), ErrFailed, "newer version")
-	wantCode(t, next.Restore(t.Context(), RestoreOptions{}), ErrFailed, "newer version")
+	wantCode(t, p.say("tuesday"), ErrOutdated, "newer version")
+	wantCode(t, p.Delete(t.Context(), id), ErrOutdated, "newer version")
+	wantCode(t, next.Restore(t.Context(), RestoreOptions{}), ErrOutdated, "newer version")
 	if drive.size() != before {
 		t.Error("the drive has changed")
 	}

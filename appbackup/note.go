@@ -82,7 +82,7 @@ func (c *call) loadNote(ctx context.Context) (note, error) {
 	}
 
 	if jsonkeep.Version([]byte(text), "coffer") > noteVersion {
-		return note{}, errors.New("a newer version of the app has written the note in the account")
+		return note{}, fmt.Errorf("%w: a newer version of the app has written the note in the account", ErrOutdated)
 	}
 
 	var n note

@@ -298,11 +298,10 @@ func (c *call) tryPassword(ctx context.Context, card client.Card, password strin
 	return recovery, key, err
 }
 
-// findVaultAccount starts a recovery for the card. It reports an error without a code of its own as [ErrOffline],
-// unless the record needs a newer version of the app.
+// findVaultAccount starts a recovery for the card. It reports an error without a code of its own as [ErrOffline].
 func (c *call) findVaultAccount(ctx context.Context, card client.Card) (*client.Recovery, error) {
 	recovery, err := client.FindInApp(ctx, card, c.ticket)
-	if err == nil || codeOf(err) != ErrFailed || errors.Is(err, protocol.ErrRecordVersion) {
+	if err == nil || codeOf(err) != ErrFailed {
 		return recovery, err
 	}
 	return nil, fmt.Errorf("%w: no server of the vault answers at %s", ErrOffline, card.Address)

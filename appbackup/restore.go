@@ -219,8 +219,12 @@ func (c *call) restoreArea(ctx context.Context, s *snapshot.Snapshot, o restore.
 	var once sync.Once
 	var failure error
 	o.Failed = func(path string, err error) {
+		code := ErrFailed
+		if errors.Is(err, report.ErrVersion) {
+			code = ErrOutdated
+		}
 		if !isDamage(err) {
-			once.Do(func() { failure = fmt.Errorf("%w: restoring %s: %v", ErrFailed, path, err) })
+			once.Do(func() { failure = fmt.Errorf("%w: restoring %s: %v", code, path, err) })
 		}
 	}
 	o.Strip = true

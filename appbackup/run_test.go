@@ -507,7 +507,8 @@ func TestFolderIsNeitherDatabaseNorLog(t *testing.T) {
 
 // The backup of a newer app is no damage, so AcceptDamage does not fall back to an older one.
 func TestNewerBackup(t *testing.T) {
-	for _, novelty := range []backuptest.Novelty{backuptest.ReadVersion, backuptest.TombstoneForm} {
+	novelties := []backuptest.Novelty{backuptest.ReadVersion, backuptest.EntryFlag, backuptest.TombstoneForm}
+	for _, novelty := range novelties {
 		drive := newCloud()
 		old, key := firstPhone(t, drive, nil)
 		last := old.snapshots()[0]
@@ -518,8 +519,8 @@ func TestNewerBackup(t *testing.T) {
 		}))
 
 		p := unlockedPhone(t, drive.copy(), nil, key)
-		wantCode(t, p.Restore(t.Context(), RestoreOptions{AcceptDamage: true}), ErrFailed, "newer coffer")
+		wantCode(t, p.Restore(t.Context(), RestoreOptions{AcceptDamage: true}), ErrOutdated, "newer coffer")
 		old.makeUpkeepDue()
-		wantCode(t, old.say("tuesday"), ErrFailed, "newer coffer")
+		wantCode(t, old.say("tuesday"), ErrOutdated, "newer coffer")
 	}
 }

@@ -68,7 +68,7 @@ func (b *Backup) loadState() (state, error) {
 
 	plain, err := b.device.Open(stateFile, sealed)
 	if jsonkeep.Version(plain, "version") > stateVersion {
-		return state{}, fmt.Errorf("a newer version of the app has written %s", b.path(stateFile))
+		return state{}, fmt.Errorf("%w: a newer version of the app has written %s", ErrOutdated, b.path(stateFile))
 	}
 
 	// The decoder's error may contain a part of the key.

@@ -364,7 +364,7 @@ func must(t testing.TB, err error) {
 
 var allCodes = []Code{
 	ErrInput, ErrState, ErrBusy, ErrCanceled, ErrOffline, ErrFull, ErrDenied, ErrExists, ErrNoBackup, ErrMoved,
-	ErrDamaged, ErrWeakPassword, ErrWrongPassword, ErrNoTries, ErrWrongKey, ErrFailed,
+	ErrDamaged, ErrWeakPassword, ErrWrongPassword, ErrNoTries, ErrWrongKey, ErrOutdated, ErrFailed,
 }
 
 // wantCode demands that err matches only this code, begins with it, and contains the texts.
