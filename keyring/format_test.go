@@ -118,3 +118,15 @@ func TestNewerKeyFile(t *testing.T) {
 		t.Errorf("got %v and %v; the file has %s, %v", loadErr, setupErr, raw, err)
 	}
 }
+
+// Each copy is within the limit, but their union is not. The heirs could not read the merged profile.
+func TestMergedProfileStaysReadable(t *testing.T) {
+	key, keys, _ := vectors(t)
+	with := func(m Method) Profile { return NewProfile(keys, "laptop", time.Now(), m) }
+	planted := []Profile{with(Method{Kind: strings.Repeat("[", 200)}), with(Method{Kind: strings.Repeat("{", 200)})}
+
+	merged := with(Method{Kind: MethodHeirs, Kit: NewKit(key)}).mergeSigned(keys, planted)
+	if parseProfile(encode(merged), keys.RepositoryID()).Heirs().Kit == nil {
+		t.Error("the sheets do not work")
+	}
+}

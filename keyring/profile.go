@@ -197,11 +197,14 @@ func readProfiles(ctx context.Context, b upstream.Backend, id seal.ID) (copies [
 // maxBrackets limits the depth of a profile, because the indented encoding of a deep unknown field would be huge.
 const maxBrackets = 256
 
+func countBrackets(raw []byte) int {
+	return bytes.Count(raw, []byte("[")) + bytes.Count(raw, []byte("{"))
+}
+
 // parseProfile decodes the profile of the repository id. If raw is not such a profile, only Repository is set.
 func parseProfile(raw []byte, id seal.ID) Profile {
 	var p Profile
-	brackets := bytes.Count(raw, []byte("[")) + bytes.Count(raw, []byte("{"))
-	if brackets > maxBrackets || json.Unmarshal(raw, &p) != nil || p.Repository != id {
+	if countBrackets(raw) > maxBrackets || json.Unmarshal(raw, &p) != nil || p.Repository != id {
 		return Profile{Repository: id}
 	}
 
@@ -220,9 +223,14 @@ func (p Profile) sameFile(other Profile) bool { return bytes.Equal(p.stored, oth
 func (p Profile) mergeSigned(keys *seal.Keys, copies []Profile) Profile {
 	// The first copy is written first, so its unknown fields count.
 	for _, c := range slices.Backward(copies) {
-		// A thief with the key must not make the profile so large that nobody can read it.
-		if c.signedBy(keys) && len(encode(p.Merge(c))) < maxObject/2 {
-			p = p.Merge(c)
+		if !c.signedBy(keys) {
+			continue
+		}
+
+		// A thief with the key must not make the profile so large that nobody can read it, even with more methods.
+		merged := p.Merge(c)
+		if raw := encode(merged); len(raw) < maxObject/2 && countBrackets(raw) <= maxBrackets/2 {
+			p = merged
 		}
 	}
 	return p.signed(keys)
