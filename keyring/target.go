@@ -25,8 +25,11 @@ const maxProbes = 16
 var (
 	// ErrNotSetUp means that the target or this machine is not set up.
 	ErrNotSetUp = errors.New("there are no coffer backups")
-	// ErrVersion means that a newer coffer has created the target.
+	// ErrVersion means that a newer coffer has created the target, or written a file.
 	ErrVersion = errors.New("the target belongs to a newer version of coffer")
+	// ErrTargetVersion is the [ErrVersion] of [TargetName]. No key protects this object, so it may also be damaged.
+	ErrTargetVersion = errhint.With(ErrVersion, "Install a newer coffer. If there is none, the file "+TargetName+
+		" at the target is damaged: change its version to 1.")
 )
 
 const (
@@ -53,7 +56,7 @@ func LoadTarget(ctx context.Context, b upstream.Backend) (seal.ID, error) {
 		Version int    `json:"version"`
 	}
 	if json.Unmarshal(raw, &head) == nil && head.Format == targetFormat && head.Version > targetVersion {
-		return seal.ID{}, ErrVersion
+		return seal.ID{}, ErrTargetVersion
 	}
 
 	var f targetFile

@@ -18,6 +18,7 @@ import (
 	"coffer"
 	"coffer/internal/disk"
 	"coffer/internal/durable"
+	"coffer/keyring"
 	"coffer/upstream/open"
 )
 
@@ -119,6 +120,12 @@ func (t *Target) checkPrograms(from, dir string) string {
 		if !heirsNeedThem {
 			return ""
 		}
+	}
+
+	// Ignore other errors, because someone who has changed the programs can cause them.
+	if _, err := keyring.LoadTarget(context.Background(), t.backend); errors.Is(err, keyring.ErrVersion) {
+		return fmt.Sprintf("%q needs a newer coffer. Do not run restore programs from it "+
+			"until that coffer has checked them.", t.Name)
 	}
 
 	switch changed, err := t.installPrograms(from, dir); {

@@ -1,12 +1,16 @@
 package machine
 
 import (
+	"strings"
 	"testing"
 
 	"go.uber.org/zap"
 
+	"coffer/keyring"
 	"coffer/seal"
+	"coffer/test/backendtest"
 	"coffer/test/testuser"
+	"coffer/upstream"
 )
 
 // A user's script is not deleted just because it has the name of a restore program. coffer's older programs are.
@@ -67,5 +71,19 @@ func TestNewerProgramsStay(t *testing.T) {
 		if err != nil || changed == test.stay || hasContent(dir+"/disk/restore.sh", []byte("there\n")) != test.stay {
 			t.Errorf("%+v: changed is %t, %v", test, changed, err)
 		}
+	}
+}
+
+// The programs of this release could not read a newer target. But its version proves nothing, so the user is warned.
+func TestProgramsOfNewerTargetStay(t *testing.T) {
+	target := newTestTarget(t)
+	newer := []byte(`{"format": "coffer target", "version": 2}`)
+	backendtest.Put(t, target.backend, keyring.TargetName, newer, upstream.PutOptions{})
+	dir := t.TempDir()
+	testuser.Shell(t, dir, `mkdir own disk; for d in own disk; do echo $d | tee $d/{restore.sh,"READ ME.txt"}; done`)
+
+	text := target.checkPrograms(dir+"/own", dir+"/disk")
+	if !strings.Contains(text, "Do not run") || !hasContent(dir+"/disk/restore.sh", []byte("disk\n")) {
+		t.Errorf("got %q", text)
 	}
 }

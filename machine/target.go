@@ -280,7 +280,7 @@ func (t *Target) identify(ctx context.Context, repair bool) (seal.ID, error) {
 	case errors.Is(err, ErrOtherTarget):
 		err = ErrOtherTarget
 	case errors.Is(err, keyring.ErrVersion):
-		err = keyring.ErrVersion
+		err = keyring.ErrTargetVersion
 	case err == nil, errors.Is(err, keyring.ErrNotSetUp):
 		// coffer.json has another id, or is missing or damaged. The repositories may still prove the id.
 		err = t.verify(ctx, t.backend)

@@ -29,7 +29,7 @@ func TestNewerTargetIsNotChanged(t *testing.T) {
 
 	p.write("letter", "june")
 	for _, command := range []string{"backup", "forget --now", "check --repair --give-up"} {
-		p.says("Install a newer coffer", exitFailed, strings.Fields(command)...)
+		p.says("newer coffer. If there is none, the file coffer.json", exitFailed, strings.Fields(command)...)
 	}
 	if _, _, err := p.open().Targets()[0].Endpoint("here").Epoch(t.Context()); !errors.Is(err, keyring.ErrVersion) {
 		t.Errorf("the S3 endpoint gets %v", err)
