@@ -55,7 +55,7 @@ func (p *person) addsSavedSettings(text string) {
 func TestRecoverSkipsUnknownSettings(t *testing.T) {
 	old := ready(t)
 	old.saves("january")
-	old.addsSavedSettings("\n[later]\nx = 1\n[log]\ncolour = true\nlevel = 'warn'\n")
+	old.addsSavedSettings("\n[later]\nx = 1\n[log]\ncolour = true\nlevel = 'warn'\n[power]\nbattery = 200\n")
 	flags := []string{"--target", old.path("target"), "--paper-key", old.home + ".key"}
 
 	visitor := newVisitor(t)

@@ -52,6 +52,8 @@ type document struct {
 	text string // "" if the settings do not come from the file
 	dir  string // relative paths start in this folder
 	err  error  // the first mistake
+
+	mistakes []*Error // all of them
 }
 
 // read reads a settings file. After an error, the document is empty.
@@ -188,12 +190,12 @@ func (d *document) complete(u User) (*User, error) {
 	return &u, nil
 }
 
-// fail records a mistake, unless there is one already.
+// fail records a mistake.
 func (d *document) fail(field, format string, args ...any) {
-	if d.err == nil {
-		at := locate(d.text, field)
-		d.err = &Error{File: d.file, Line: at.Line, Column: at.Column, Field: field, Err: fmt.Errorf(format, args...)}
-	}
+	at := locate(d.text, field)
+	mistake := &Error{File: d.file, Line: at.Line, Column: at.Column, Field: field, Err: fmt.Errorf(format, args...)}
+	d.mistakes = append(d.mistakes, mistake)
+	d.err = d.mistakes[0]
 }
 
 // locate finds a field such as "folder[1].path" in a text, because the decoder returns no positions. If the field has
