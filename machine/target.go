@@ -29,6 +29,7 @@ import (
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/upstream"
+	"coffer/upstream/layout"
 	"coffer/upstream/open"
 )
 
@@ -408,4 +409,14 @@ func (t *Target) Explain(err error) error {
 		return errhint.Reword(disk.ErrAway, err.Error()) // another disk may be mounted at this path
 	}
 	return err
+}
+
+// IsDownload reports whether the target is a downloaded bucket in a local folder, which accepts no backups.
+func (t *Target) IsDownload() bool {
+	dir := t.Dir()
+	stat := func(path string) error {
+		_, err := os.Stat(filepath.Join(dir, path))
+		return err
+	}
+	return dir != "" && t.Answers() && layout.Detect(stat) == layout.Download
 }

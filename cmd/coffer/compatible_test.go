@@ -10,6 +10,7 @@ import (
 	"coffer/machine"
 	"coffer/test/backendtest"
 	"coffer/test/testfiles"
+	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
@@ -83,4 +84,18 @@ func TestUnknownKindsAreGaps(t *testing.T) {
 	}
 	p.hasFile("letter", "january")
 	p.run(exitOK, "backup")
+}
+
+func TestDownloadIsNotReady(t *testing.T) {
+	old := ready(t)
+	old.saves("january")
+	testuser.Shell(t, old.path("target"), `rm -r .coffer
+		for f in $(find . -name '*='); do head -c $(($(wc -c <$f) - 40)) $f >${f%=}; rm $f; done`)
+
+	p := newPerson(t)
+	out := p.run(exitOK, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key")
+	if strings.Contains(out, "Ready") || !strings.Contains(out, "backups to it will fail") {
+		t.Errorf("recover says: %s", out)
+	}
+	p.hasFile("letter", "january")
 }
