@@ -4,6 +4,7 @@ package backup_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -270,4 +271,34 @@ func TestNewerCutsAndPadding(t *testing.T) {
 			t.Errorf("got %q, %v", got, err)
 		}
 	}
+}
+
+// staleIndex still lists a deleted index object. The file of another one has a damaged tail.
+type staleIndex struct {
+	upstream.Backend
+	damaged string
+}
+
+func (b staleIndex) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
+	if prefix == store.IndexDir {
+		if err := fn(upstream.Info{Name: prefix + pack.Name{15: 1}.String(), Size: 500}); err != nil {
+			return err
+		}
+	}
+	return b.Backend.List(ctx, prefix, after, fn)
+}
+
+func (b staleIndex) Head(ctx context.Context, name string) (upstream.Info, error) {
+	if name == b.damaged {
+		return upstream.Info{}, upstream.ErrDamaged
+	}
+	return b.Backend.Head(ctx, name)
+}
+
+// No repair replaces a damaged tail, so it must not stop a reader.
+func TestDamagedTailInStaleList(t *testing.T) {
+	r := newMixedRepo(t)
+	r.config.Backend = staleIndex{r.config.Backend, r.objects(store.IndexDir)[0]}
+	r.reopen()
+	testfiles.Must(t, r.Store.Refresh(t.Context()))
 }

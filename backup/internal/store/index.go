@@ -208,7 +208,7 @@ func (s *Store) dropDeleted(ctx context.Context, listed map[pack.Name]upstream.I
 		_, err := s.backend.Head(ctx, i.Name)
 		if errors.Is(err, upstream.ErrNotExist) {
 			delete(listed, n)
-		} else if err != nil {
+		} else if err != nil && !errors.Is(err, upstream.ErrDamaged) {
 			return fmt.Errorf("looking for %s: %w", i.Name, err)
 		}
 	}
