@@ -178,6 +178,9 @@ func (d *fakeDisks) list() ([]disk.Disk, error) {
 }
 
 func (d *fakeDisks) plug(all ...disk.Disk) {
+	// A tick at the same instant could start a backup before the disk's arrival asks for one. Then there would be two.
+	synctest.Wait()
+
 	d.mu.Lock()
 	d.plugged = all
 	notify := d.notify
