@@ -21,10 +21,11 @@ func patch(text string, want *User) (string, error) {
 		return "", err
 	}
 
+	rewritten := commentOut(text) + "\n" + wanted
 	known := disableUnknown(text)
 	have, present, err := normalize(known)
 	if err != nil {
-		return "", err
+		return rewritten, nil
 	}
 
 	// Lines end with "\r\n" on Windows.
@@ -38,7 +39,7 @@ func patch(text string, want *User) (string, error) {
 	result := strings.ReplaceAll(file.String(), "\n", newline)
 
 	if _, meaning, err := normalize(result); err != nil || meaning != wanted {
-		return commentOut(text) + "\n" + wanted, nil
+		return rewritten, nil
 	}
 	return result, nil
 }
@@ -97,12 +98,13 @@ func (p keyPath) within(outer keyPath) bool {
 
 // elementName identifies a table of an array, so that it keeps its lines when another table is removed.
 func (u *User) elementName(array string, i int) string {
-	switch array {
-	case "folder":
+	// The decoder may have skipped tables, for example [[folder]] before [[Folder]].
+	switch {
+	case array == "folder" && i < len(u.Folders):
 		return u.Folders[i].Path + u.Folders[i].Bucket
-	case "target":
+	case array == "target" && i < len(u.Targets):
 		return u.Targets[i].Name
-	case "s3.key":
+	case array == "s3.key" && i < len(u.S3.Keys):
 		return u.S3.Keys[i].AccessKey
 	}
 	return strconv.Itoa(i)

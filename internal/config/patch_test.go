@@ -81,6 +81,26 @@ func TestPatch(t *testing.T) {
 	}
 }
 
+// changes resemble those of commands.
+var changes = []func(u *User, name string){
+	func(u *User, name string) { u.Folders = append(u.Folders, Folder{Path: name}) },
+	func(u *User, name string) { u.Targets = append(u.Targets, Target{Name: name, Lock: Lock{Days: 1}}) },
+	func(u *User, name string) { u.S3.Keys = append(u.S3.Keys, S3Key{AccessKey: name}) },
+	func(u *User, name string) { u.S3.Listen = name },
+	func(u *User, name string) { u.Schedule = []string{name} },
+	func(u *User, name string) { u.Notify.Mail.From = name },
+	func(u *User, _ string) { u.Folders = u.Folders[(len(u.Folders)+1)/2:] },
+	func(u *User, _ string) { u.Targets = u.Targets[:len(u.Targets)/2] },
+	func(u *User, _ string) { u.Limits = append([]Limit{{Upload: 1}}, u.Limits...) },
+	func(u *User, _ string) { u.S3 = S3{} },
+	func(u *User, _ string) { u.Keep = Keep{All: !u.Keep.All} },
+	func(u *User, name string) {
+		for i, f := range u.Folders {
+			u.Folders[i].Exclude = append(f.Exclude[len(f.Exclude)/2:], name)
+		}
+	},
+}
+
 // After any series of changes, the text has the right meaning, all comments are in order, and other lines stay.
 func TestPatchSeries(t *testing.T) {
 	texts := []string{content("../../configs/coffer.toml")}
@@ -88,24 +108,6 @@ func TestPatchSeries(t *testing.T) {
 		texts = append(texts, c.text)
 	}
 	comments := regexp.MustCompile(`# \w[^\r\n]*`)
-	changes := []func(u *User, name string){
-		func(u *User, name string) { u.Folders = append(u.Folders, Folder{Path: name}) },
-		func(u *User, name string) { u.Targets = append(u.Targets, Target{Name: name, Lock: Lock{Days: 1}}) },
-		func(u *User, name string) { u.S3.Keys = append(u.S3.Keys, S3Key{AccessKey: name}) },
-		func(u *User, name string) { u.S3.Listen = name },
-		func(u *User, name string) { u.Schedule = []string{name} },
-		func(u *User, name string) { u.Notify.Mail.From = name },
-		func(u *User, _ string) { u.Folders = u.Folders[(len(u.Folders)+1)/2:] },
-		func(u *User, _ string) { u.Targets = u.Targets[:len(u.Targets)/2] },
-		func(u *User, _ string) { u.Limits = append([]Limit{{Upload: 1}}, u.Limits...) },
-		func(u *User, _ string) { u.S3 = S3{} },
-		func(u *User, _ string) { u.Keep = Keep{All: !u.Keep.All} },
-		func(u *User, name string) {
-			for i, f := range u.Folders {
-				u.Folders[i].Exclude = append(f.Exclude[len(f.Exclude)/2:], name)
-			}
-		},
-	}
 
 	rapid.Check(t, func(t *rapid.T) {
 		const untouched = "control=\"c\"\n"
@@ -129,6 +131,39 @@ func TestPatchSeries(t *testing.T) {
 			if err != nil || got != want || !strings.HasPrefix(text, untouched) || !slices.Equal(kept, before) {
 				t.Fatalf("%v\n%s", err, text)
 			}
+		}
+	})
+}
+
+// Any text that a recovery accepts can be changed.
+func FuzzPatch(f *testing.F) {
+	for i, c := range patchCases {
+		f.Add(c.text, uint(i))
+	}
+	f.Add("[[folder]]\npath = '/a'\n[[Folder]]\npath = '/b'\n", uint(0))
+	f.Add("[['s3.key']]\n", uint(0))
+	f.Add("[folder]\npath = '/a'\n", uint(0))
+	f.Add("[[target]]\nname = 'a'\n[ \"log\" ]\n[target . lock]\n\"d\\u0061ys\" = 0x1_0\n", uint(7))
+	f.Add("schedule = [\n] # none\nkeep = {\n  daily = 1, # few\n}\n", uint(4))
+	f.Add("[keep]\nlater = '''\n#'''\n[later.a]\n[[later.b]]\n", uint(10))
+
+	f.Fuzz(func(t *testing.T, text string, n uint) {
+		u, _, err := ParseSaved(text)
+		if err != nil || strings.HasPrefix(text, byteOrderMark) {
+			return
+		}
+		changes[n%uint(len(changes))](u, "new")
+		want, err := u.Encode()
+		if err != nil {
+			return
+		}
+
+		patched, err := patch(text, u)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, got, err := normalize(patched); err != nil || got != want {
+			t.Fatalf("%v\n%s\nwant\n%s", err, patched, want)
 		}
 	})
 }
