@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"time"
 
 	"go.uber.org/zap"
@@ -14,6 +15,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/env"
+	"coffer/internal/flock"
 	"coffer/keyring"
 	"coffer/machine"
 )
@@ -128,6 +130,14 @@ var errRelocated = errors.New("the state folder or the control socket has change
 func (s *service) relocate(old, next *config.User) error {
 	if _, err := keyring.Load(next.StateDir); err != nil {
 		return fmt.Errorf("state_dir %s needs the files of %s: %w", next.StateDir, old.StateDir, err)
+	}
+
+	// The folder may be read-only. This process has the lock itself if only the name of the folder is new.
+	unlock, err := flock.TryLock(filepath.Join(next.StateDir, lockName))
+	if err == nil {
+		unlock()
+	} else if !errors.Is(err, flock.ErrLocked) {
+		return fmt.Errorf("state_dir %s: %w", next.StateDir, err)
 	}
 
 	if next.Control != old.Control {

@@ -12,6 +12,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/keyring"
 	"coffer/test/testuser"
 )
 
@@ -116,7 +117,7 @@ func TestEachSettingApplies(t *testing.T) {
 	check("", reflect.TypeFor[config.User]())
 }
 
-// A state folder without the key, or an impossible socket, does not stop the service.
+// A state folder without the key or the lock, or an impossible socket, does not stop the service.
 func TestWrongPathsAreRefused(t *testing.T) {
 	m := newMachine(t)
 	p := m.start()
@@ -128,6 +129,15 @@ func TestWrongPathsAreRefused(t *testing.T) {
 			t.Errorf("%s: %q", setting, got)
 		}
 		*path = old
+	}
+
+	m.config.StateDir = m.Path("copy")
+	ring, err := keyring.Load(m.Path("state"))
+	must(t, err)
+	must(t, keyring.At(m.config.StateDir).Begin(ring.Profile(), m.key))
+	m.mkdir("copy/" + lockName)
+	if got := p.reloads(); !strings.Contains(got, lockName) {
+		t.Errorf("without the lock: %q", got)
 	}
 	p.until("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
 	p.stop()

@@ -121,13 +121,16 @@ func open(file string) (*service, error) {
 	return s, nil
 }
 
+// lockName is the file in the state folder that a running service locks.
+const lockName = "daemon.lock"
+
 // run starts all parts, and waits until ctx is done and they have stopped.
 func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	m := s.machine
 	c := s.machine.Settings
 
 	// Only one service may use a state folder.
-	unlock, err := flock.TryLock(filepath.Join(c.StateDir, "daemon.lock"))
+	unlock, err := flock.TryLock(filepath.Join(c.StateDir, lockName))
 	if errors.Is(err, flock.ErrLocked) {
 		err = errRunning
 	}
