@@ -162,9 +162,12 @@ func (a *app) findWord(ctx context.Context, h *history.History, word string, unt
 	t := a.table()
 	for _, found := range all {
 		state := fmt.Sprintf("%s, last %s", human.Count(found.Versions, "version"), shownTime(found.Last))
-		if found.Versions == 0 {
+		switch {
+		case found.Versions == 0:
 			state = neverSaved
-		} else if !found.Deleted.IsZero() {
+		case found.LeftOut:
+			state = "left out " + shownTime(found.Deleted)
+		case !found.Deleted.IsZero():
 			state = "deleted " + shownTime(found.Deleted)
 		}
 		fmt.Fprintf(t, "%s\t%s\n", shellPath(found.Path), state)

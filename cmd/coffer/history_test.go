@@ -34,6 +34,8 @@ func TestHistoryOfLeftOutFiles(t *testing.T) {
 
 	p.says("deleted d/gone, left out d/cache/deep/b, d/raw/a\n", exitOK, "history")
 	p.says("added raw/a, left out grows, large\n", exitOK, "history", p.path("d"))
+	p.says("d/large  left out ", exitOK, "find", "large")
+	p.says("d/gone  deleted ", exitOK, "find", "gone")
 }
 
 func TestHistoryOfOtherFileSystem(t *testing.T) {

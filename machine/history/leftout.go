@@ -24,24 +24,24 @@ const kindLeftOut = "left out"
 func (h *History) diff(
 	ctx context.Context, before, s *snapshot.Snapshot, name string, fn func(snapshot.Change) error,
 ) error {
-	var rules *exclusions
+	var rules *Exclusions
 	return h.Repo(s).Diff(ctx, before, s, name, func(x snapshot.Change) error {
 		if x.Kind != "removed" {
 			return fn(x)
 		}
 
 		if rules == nil {
-			rules = h.exclusionsOf(before, s)
+			rules = h.Exclusions(before, s)
 		}
-		if rules.cover(ctx, x) {
+		if rules.Cover(ctx, x.Path, *x.Old) {
 			x.Kind = kindLeftOut
 		}
 		return fn(x)
 	})
 }
 
-// exclusions are the rules with which the backup after was made.
-type exclusions struct {
+// Exclusions are the rules with which a backup was made.
+type Exclusions struct {
 	history       *History
 	before, after *snapshot.Snapshot
 	folder        config.Folder
@@ -49,9 +49,10 @@ type exclusions struct {
 	skipped       map[string]bool // results of skipsContent
 }
 
-// exclusionsOf reads the settings in after. A backup without readable settings, such as an import, has no rules.
-func (h *History) exclusionsOf(before, after *snapshot.Snapshot) *exclusions {
-	e := &exclusions{history: h, before: before, after: after, skipped: make(map[string]bool)}
+// Exclusions reads the settings in the backup after, which follows before. A backup without readable settings, such as
+// an import, has no rules.
+func (h *History) Exclusions(before, after *snapshot.Snapshot) *Exclusions {
+	e := &Exclusions{history: h, before: before, after: after, skipped: make(map[string]bool)}
 	var saved machine.SavedSettings
 	if json.Unmarshal(after.Settings, &saved) != nil {
 		return e
@@ -72,24 +73,24 @@ func (h *History) exclusionsOf(before, after *snapshot.Snapshot) *exclusions {
 	return e
 }
 
-// cover reports whether a rule leaves out the removed path of x.
-func (e *exclusions) cover(ctx context.Context, x snapshot.Change) bool {
-	matches := e.patterns.Excludes(strings.TrimPrefix(x.Path, "/"), x.Old.Dir())
-	return matches || e.tooLarge(x) || e.skipsContent(ctx, path.Dir(x.Path))
+// Cover reports whether a rule leaves out name, a path in the earlier backup with the entry old.
+func (e *Exclusions) Cover(ctx context.Context, name string, old snapshot.Entry) bool {
+	matches := e.patterns.Excludes(strings.TrimPrefix(name, "/"), old.Dir())
+	return matches || e.tooLarge(name, old) || e.skipsContent(ctx, path.Dir(path.Join("/", name)))
 }
 
 // tooLarge reports whether the file exceeds exclude_larger. Only the file itself can show that it has grown.
-func (e *exclusions) tooLarge(x snapshot.Change) bool {
+func (e *Exclusions) tooLarge(name string, old snapshot.Entry) bool {
 	limit := int64(e.folder.ExcludeLarger)
-	if limit == 0 || x.Old.Dir() {
+	if limit == 0 || old.Dir() {
 		return false
 	}
-	if x.Old.Size > limit {
+	if old.Size > limit {
 		return true
 	}
 
 	// A share may not answer.
-	file := filepath.Join(e.history.Top(e.after), x.Path)
+	file := filepath.Join(e.history.Top(e.after), name)
 	if config.OnShare(file) {
 		return false
 	}
@@ -98,7 +99,7 @@ func (e *exclusions) tooLarge(x snapshot.Change) bool {
 }
 
 // skipsContent reports whether dir, or a directory above it, is left out as a cache or as another file system.
-func (e *exclusions) skipsContent(ctx context.Context, dir string) bool {
+func (e *Exclusions) skipsContent(ctx context.Context, dir string) bool {
 	if skipped, known := e.skipped[dir]; known {
 		return skipped
 	}

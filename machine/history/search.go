@@ -19,9 +19,10 @@ import (
 type Found struct {
 	Path     string    `json:"path"` // on this machine
 	Dir      bool      `json:"dir,omitempty"`
-	Versions int       `json:"versions"`         // 0: it was never saved, because no backup could read it
-	Last     time.Time `json:"last"`             // time of the newest version
-	Deleted  time.Time `json:"deleted,omitzero"` // time of the first backup without it
+	Versions int       `json:"versions"`           // 0: it was never saved, because no backup could read it
+	Last     time.Time `json:"last"`               // time of the newest version
+	Deleted  time.Time `json:"deleted,omitzero"`   // time of the first backup without it
+	LeftOut  bool      `json:"left_out,omitempty"` // the settings of that backup exclude it, so it may still exist
 }
 
 // Search finds the paths at all targets whose name contains word, regardless of case and Unicode form. It also compares
@@ -52,7 +53,10 @@ func (h *History) Search(ctx context.Context, word string, until time.Time) ([]F
 	found := make([]Found, 0, len(x.hits))
 	for _, hit := range x.hits {
 		hit.Versions += hit.asTop
-		hit.Deleted = hit.deletion(all)
+		if s := hit.firstWithout(all); s != nil {
+			hit.Deleted = s.Time
+			hit.LeftOut = slices.Contains(hit.excludedBy, s)
+		}
 		found = append(found, hit.Found)
 	}
 	slices.SortFunc(found, func(a, b Found) int {
@@ -114,9 +118,10 @@ type search struct {
 type hit struct {
 	Found
 	// Number of backups that have the path as their top folder, at the target with the most.
-	asTop     int
-	countedBy map[versionKey]*series         // which series has counted a version; the others repeat it
-	lastIn    map[*series]*snapshot.Snapshot // the last backup with the path
+	asTop      int
+	countedBy  map[versionKey]*series         // which series has counted a version; the others repeat it
+	lastIn     map[*series]*snapshot.Snapshot // the last backup with the path
+	excludedBy []*snapshot.Snapshot           // backups whose settings have removed the path
 }
 
 // versionKey identifies a version of a file across targets and keys.
@@ -147,6 +152,7 @@ func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 		hit.saw(last.Time, true)
 	}
 
+	var rules *Exclusions
 	return one.history.Repo(last).Search(ctx, backups, x.match, func(s *snapshot.Snapshot, c snapshot.Change) {
 		hit := x.hit(filepath.Join(one.history.Top(s), c.Path))
 		switch {
@@ -163,6 +169,12 @@ func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 		case c.New == nil && !c.Old.Missing:
 			// s lacks the path, so the backup before s is the last one with it.
 			hit.lastIn[one] = backups[slices.Index(backups, s)-1]
+			if rules == nil || rules.after != s {
+				rules = one.history.Exclusions(hit.lastIn[one], s)
+			}
+			if rules.Cover(ctx, c.Path, *c.Old) {
+				hit.excludedBy = append(hit.excludedBy, s)
+			}
 		}
 	})
 }
@@ -175,8 +187,8 @@ func (h *hit) saw(at time.Time, dir bool) {
 	}
 }
 
-// deletion returns the time of the first backup that shows that the path was deleted, or the zero time.
-func (h *hit) deletion(all []*series) time.Time {
+// firstWithout returns the first backup that shows that the path was deleted or left out, or nil.
+func (h *hit) firstWithout(all []*series) *snapshot.Snapshot {
 	// Find the last backup with the path, in any series.
 	var seen *snapshot.Snapshot
 	var seenIn *series
@@ -187,7 +199,7 @@ func (h *hit) deletion(all []*series) time.Time {
 		}
 	}
 	if seen == nil {
-		return time.Time{}
+		return nil
 	}
 
 	// Each later backup of the same source lacks the path. Find the first one.
@@ -201,8 +213,5 @@ func (h *hit) deletion(all []*series) time.Time {
 			first = one.backups[i]
 		}
 	}
-	if first == nil {
-		return time.Time{}
-	}
-	return first.Time
+	return first
 }

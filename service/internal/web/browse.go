@@ -33,6 +33,7 @@ type item struct {
 	Entry   snapshot.Entry
 	Saved   time.Time // of the backup that the entry is from
 	Deleted time.Time // of the first backup without it; zero: it was not deleted
+	LeftOut bool      // the settings of that backup exclude it
 	Offline bool      // its target does not answer
 }
 
@@ -122,6 +123,7 @@ type restoreView struct {
 	Gone           time.Time  // of the first backup without the folder; zero: it is not deleted
 	Away           *pageError // why the contents of the files are not available
 	Items, Deleted listing
+	AnyLeftOut     bool // among Deleted
 	MoreDeleted    bool // older backups may contain more deleted files
 }
 
@@ -275,9 +277,9 @@ func (b *restoreView) listDeleted(
 	ctx, cancel := context.WithTimeout(ctx, deletedTime)
 	defer cancel()
 
-	// listed is the version of the folder that was listed last, and later is the time of the backup after s.
+	// listed is the version of the folder that was listed last, and later is the backup after s.
 	listed := v.Entry
-	later := v.Time
+	later := v.Backup
 	for _, s := range slices.Backward(older) {
 		b.MoreDeleted = ctx.Err() != nil || b.Deleted.Len() >= maxDeleted
 		if b.MoreDeleted {
@@ -285,11 +287,13 @@ func (b *restoreView) listDeleted(
 		}
 
 		var all []*snapshot.Child
+		var rules *history.Exclusions
 		dir, err := v.In.Repo(s).Stat(ctx, s, v.Inside)
 
 		// A deletion changes the size or the time of the folder, so an equal folder need not be listed again.
 		if err == nil && (dir.Size != listed.Size || !dir.ModTime.Equal(listed.ModTime)) {
 			all, _ = children(ctx, v.In, s, v.Inside)
+			rules = v.In.Exclusions(s, later)
 			listed = dir
 		}
 		for _, e := range all {
@@ -301,15 +305,17 @@ func (b *restoreView) listDeleted(
 				backupPath: b.To(path.Join(b.Path, e.Name)),
 				Entry:      e.Entry,
 				Saved:      s.Time,
-				Deleted:    later,
+				Deleted:    later.Time,
+				LeftOut:    rules.Cover(ctx, path.Join(v.Inside, e.Name), e.Entry),
 				Offline:    v.In.Away,
 			}
 			if !i.At.IsZero() { // without a time, a link finds the last version
 				i.At = s.Time
 			}
 			b.Deleted.add(i)
+			b.AnyLeftOut = b.AnyLeftOut || i.LeftOut
 		}
-		later = s.Time
+		later = s
 	}
 }
 
