@@ -280,12 +280,14 @@ func (runner *endpointRunner) run(ctx context.Context) (err error) {
 func (runner *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 	defer e.target.Hold()() // a program may store an object at any time
 
+	// Without the keys, e.Run could open the store only a minute later.
+	e.resolveKeys(ctx)
+
 	// e.Run gets a context of its own, which ends only after the last request and the mover.
 	life, end := context.WithCancel(context.WithoutCancel(ctx))
 	var parts errgroup.Group
 	parts.Go(func() error {
 		defer end()
-		e.resolveKeys(ctx)
 		if switched := runner.mover.rekeyEmpty(ctx, e); switched {
 			return nil
 		}

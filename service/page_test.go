@@ -74,6 +74,9 @@ func TestPage(t *testing.T) {
 	v.get("/", "Home/docs")
 	p.until("the endpoint", func(st daemonStatus) bool { return st.EndpointHealth.String() == "works" })
 	v.get("/", "<small>works</small>")
+	if strings.Contains(p.program.Log(), "cannot be opened yet") {
+		t.Error("the endpoint has needed a second attempt")
+	}
 	v.get("/restore", "Home/docs")
 	v.get("/restore?path=~/docs/Recipes", "cake.md")
 	v.get("/restore?find=CAKE", "Home/docs/Recipes/cake.md")
@@ -121,6 +124,21 @@ func TestPage(t *testing.T) {
 		t.Errorf("settings: %+v, %v", u, err)
 	}
 	v.get("/activity", "cake.md is back")
+	p.stop()
+}
+
+func TestPageOfLeftOutFiles(t *testing.T) {
+	m := newMachine(t)
+	m.Write("docs/letter", "dear")
+	m.Write("docs/disk.iso", "large")
+	p := m.start()
+	p.saved(time.Time{})
+	v := p.visit("docs")
+
+	v.post("/folders/skip", "folder=~/docs&patterns=*.iso", "*.iso")
+	p.until("a backup of one file", func(st daemonStatus) bool { return st.Folders[0].Files == 1 })
+	v.get("/restore?find=disk", `"state">left out `)
+	v.get("/restore?path=~/docs", `"state">left out `)
 	p.stop()
 }
 
