@@ -16,13 +16,20 @@ import (
 
 // offerDumps adds a dump to the settings of a setup for each database server in their folders, unless the user declines
 // or the dump fails. Then the status keeps warning of this server.
+//
+// The setup of a whole machine also asks about the servers outside its folders. If it cannot ask, it only names them.
 func (a *app) offerDumps(ctx context.Context, f *setupFlags, settings *config.User) error {
 	chosen := config.User{Folders: slices.Clone(settings.Folders)}
 	for i, folder := range chosen.Folders {
 		chosen.Folders[i].Path = absolute(folder.Path)
 	}
 
-	for _, s := range apps.Undumped(ctx, &chosen) {
+	searched := chosen
+	if a.configFile == config.SystemFile {
+		searched.Folders = []config.Folder{{Path: "/"}}
+	}
+
+	for _, s := range apps.Undumped(ctx, &searched) {
 		if !f.yes && a.interactive() {
 			wanted, err := a.yes(ctx, fmt.Sprintf("Save a dump of your %s server each night?\n"+
 				"It runs in %s. Copies of its files may not work.", s.Name, config.FolderName(s.Dir)))
@@ -32,6 +39,10 @@ func (a *app) offerDumps(ctx context.Context, f *setupFlags, settings *config.Us
 			if !wanted {
 				continue
 			}
+		} else if !s.InFolders(&chosen) {
+			a.note("! The %s server is outside your folders. To save a dump each night: %scoffer add %s",
+				s.Name, apps.Sudo(), shellPath(s.Dir))
+			continue
 		}
 
 		a.working("Trying the dump")

@@ -52,7 +52,8 @@ func (a *app) setupCommand() *cobra.Command {
 		Long: `Setup asks what to back up, and where to. It makes the recovery sheet that opens your
 backups if this machine is lost. Then it starts the service, which backs up by itself.
 With flags, it backs up your home folder. As root, it backs up the whole machine.
-It offers a nightly dump of each database server in these folders; --yes accepts.
+It offers a nightly dump of each database server in these folders; --yes accepts. As root,
+it also asks about the other servers of this machine.
 
 Each question has a flag. A bucket's access key comes from AWS_ACCESS_KEY_ID and
 AWS_SECRET_ACCESS_KEY.`,

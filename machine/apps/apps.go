@@ -82,6 +82,9 @@ func folderContaining(u *config.User, dir string) *config.Folder {
 	return nil
 }
 
+// InFolders reports whether a folder of the settings contains the files of the server.
+func (s Server) InFolders(u *config.User) bool { return folderContaining(u, s.Dir) != nil }
+
 // hasDump reports whether the settings back up a dump of the server in dir. See [Server.Dump].
 func hasDump(u *config.User, dir string) bool {
 	return slices.ContainsFunc(u.Folders, func(f config.Folder) bool { return f.Path == dir+".sql" })
