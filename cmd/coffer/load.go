@@ -60,9 +60,9 @@ func (a *app) load(ctx context.Context, m *machine.Machine, path string, f *from
 		return err
 	}
 
-	name, err := server.Identify(ctx)
+	name, err := a.identifyServer(ctx, server, yes)
 	if err != nil {
-		return hint(err, "Start it, and try again. Nothing was changed.")
+		return err
 	}
 	what := fmt.Sprintf("the dump of %s (%s)", shownTime(part.Time), human.Size(dump.Size()))
 	if !yes {
@@ -87,6 +87,30 @@ func (a *app) load(ctx context.Context, m *machine.Machine, path string, f *from
 	}
 	done := human.Sentence(name + " has loaded " + what)
 	return a.conclude(done, done, plan.Gaps)
+}
+
+// identifyServer returns a name for the server that would get the dump.
+func (a *app) identifyServer(ctx context.Context, server apps.Server, yes bool) (string, error) {
+	// Anybody with the key can have written the settings of a visit.
+	if a.visiting && !yes {
+		question := fmt.Sprintf("Do you trust this command from the backup?\n%q\n"+
+			"coffer runs a part of it to reach the server.", server.Dump().Command)
+		if err := a.confirmLoad(ctx, question); err != nil {
+			return "", err
+		}
+	}
+
+	name, other, err := server.Identify(ctx)
+	switch {
+	case err != nil:
+		return "", hint(err, "Start it, and try again. Nothing was changed.")
+	case other && yes:
+		return "", hint(fmt.Errorf("the dump is from %s, but %s answers", server.Dir, name),
+			"Nothing was changed. To load it there, leave out --yes.")
+	case other:
+		a.note("! The dump is from another server, in %s.", server.Dir)
+	}
+	return name, nil
 }
 
 // confirmLoad returns an error unless the user agrees.

@@ -271,3 +271,15 @@ func TestVisitPage(t *testing.T) {
 	s.Ends(exitOK)
 	containsOnly(t, p.home, "letter", "tmp")
 }
+
+func TestVisitAsksBeforeCommandOfBackup(t *testing.T) {
+	owner := ready(t)
+	dump := t.TempDir() + "/db.sql"
+	owner.run(exitOK, "add", "--as", dump, "--", "sh", "-c", "touch ~/ran; echo pg_dumpall --clean --if-exists")
+	owner.run(exitOK, "backup")
+
+	p := newPerson(t)
+	p.says("add --yes", exitUsage,
+		"load", dump, "--target", owner.path("target"), "--paper-key", owner.home+".key")
+	p.lacksFile("ran")
+}

@@ -18,16 +18,19 @@ import (
 // ErrPartlyLoaded means that a load has begun, and has not ended well.
 var ErrPartlyLoaded = errors.New("the server may have only a part of its data now")
 
-// Identify returns a name for the server that answers now. On a new machine, its folder may differ from Dir.
-func (s Server) Identify(ctx context.Context) (string, error) {
+// Identify returns a name for the server that answers now. On a new machine, its folder may differ from Dir. other
+// means that it differs although Dir still contains a server.
+func (s Server) Identify(ctx context.Context) (name string, other bool, err error) {
 	dir, err := s.query(ctx, s.dirQuery)
 	if err != nil {
-		return "", fmt.Errorf("connecting to the %s server: %w", s.Name, err)
+		return "", false, fmt.Errorf("connecting to the %s server: %w", s.Name, err)
 	}
 	if dir == "" {
-		return "", fmt.Errorf("the server that answers is not %s", s.Name)
+		return "", false, fmt.Errorf("the server that answers is not %s", s.Name)
 	}
-	return fmt.Sprintf("the %s server in %s", s.Name, cmp.Or(s.Container, dir)), nil
+
+	other = s.Container == "" && s.Exists() && !sameFile(dir, s.Dir)
+	return fmt.Sprintf("the %s server in %s", s.Name, cmp.Or(s.Container, dir)), other, nil
 }
 
 // Load replaces the data in the server with a dump, and stops at the first error. Unless the error is
@@ -77,7 +80,10 @@ const (
 	roleStatements = `select format(E'DROP ROLE IF EXISTS %I;\nCREATE ROLE %1$I;', rolname) from pg_roles
 		where rolname !~ '[[:cntrl:]]';`
 
-	searchPath = "SELECT pg_catalog.set_config('search_path', '%s', false);\n"
+	// templateNames prints the names of template databases, as a dump writes them.
+	templateNames = `select quote_ident(datname) from pg_database where datistemplate and datname !~ '[[:cntrl:]]';`
+
+	earthdistance = "CREATE EXTENSION IF NOT EXISTS earthdistance WITH SCHEMA public;"
 )
 
 // preparePostgres checks that the databases can be dropped. It returns the lines of a dump that would fail, with their
@@ -92,8 +98,23 @@ func (s Server) preparePostgres(ctx context.Context) (map[string]string, error) 
 			"Stop them, and try again. Nothing was changed.")
 	}
 
-	// Some extensions, such as those of Immich, need a search path.
-	replacements := map[string]string{fmt.Sprintf(searchPath, ""): fmt.Sprintf(searchPath, "public")}
+	replacements := map[string]string{
+		// Indexes with this extension need a search path. All other databases keep the empty one, which is safer.
+		earthdistance + "\n": earthdistance + " SET search_path = public;\n",
+
+		// An earlier load may have failed right after this line, for example because a locale was missing.
+		"DROP DATABASE template1;\n": "DROP DATABASE IF EXISTS template1;\n",
+	}
+
+	// A template cannot be dropped.
+	templates, err := s.query(ctx, templateNames)
+	if err != nil {
+		return nil, fmt.Errorf("listing the templates of the server: %w", err)
+	}
+	for name := range strings.SplitSeq(templates, "\n") {
+		drop := "DROP DATABASE IF EXISTS " + name + ";\n"
+		replacements[drop] = "ALTER DATABASE " + name + " IS_TEMPLATE false; " + drop
+	}
 
 	// Nobody can drop the present role, or the owner of another database. The dump sets their attributes anyway.
 	roles, err := s.query(ctx, roleStatements)

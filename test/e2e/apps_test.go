@@ -70,10 +70,21 @@ func (m *machine) offersDump(server string) {
 			m.T.Errorf("after %q, the settings have a dump: %t", answer, got)
 		}
 	}
+
+	// The settings of a whole machine are in /etc. This setup asks nothing, because other tests may run servers, too.
+	m.Write("as-root", `mkdir etc other disk; cp -a /etc/{passwd,group,pam.d,security,alternatives} etc
+mount --bind etc /etc; mount -t tmpfs none /var/lib; mount -t tmpfs none /var/cache
+COFFER_CONFIG= coffer setup --yes --folder other --target ~/disk --paper-key other.key
+! grep db.sql /etc/coffer/coffer.toml`)
+	m.outputs("unshare -m bash -e as-root", "outside your folders. To save a dump each night: coffer add ~/src/db")
 }
 
 const (
 	postgresShop = `create role shop login; create database shop owner shop;
+create database model is_template true;
+\c model
+set search_path = '';
+create materialized view public.fails_with_search_path as select 1 / (current_schema is null)::int;
 \c shop
 create extension earthdistance cascade; create table a as select g, md5(g::text) from generate_series(1, 20000) g;
 create table places as select 1.0::float8 x; create index on places using gist (ll_to_earth(x, x));`
@@ -82,6 +93,7 @@ create table places as select 1.0::float8 x; create index on places using gist (
 
 // TestDatabaseServers follows a server from "coffer add" to the restore into a new server.
 func TestDatabaseServers(t *testing.T) {
+	need.Mounts(t)
 	servers := []struct{ name, user, create, serve, sql, shop, tables string }{{
 		"PostgreSQL", "postgres", "initdb -D src/db --no-sync", "postgres -D src/db -k $HOME/sockets -p 5599 -c listen_addresses= -c fsync=off -c shared_preload_libraries=pg_stat_statements",
 		"runuser -u postgres -- psql -h $HOME/sockets -p 5599 -v ON_ERROR_STOP=1 -At -d",
@@ -143,7 +155,15 @@ func TestDatabaseServers(t *testing.T) {
 				m.outputs(connect+"; ! "+load+" --yes", "Other programs use these databases: shop")
 				m.waitFor(c.sql +
 					` postgres -c "select count(*) from pg_stat_activity where datname = 'shop'" | grep -x 0`)
+
+				// A load that fails because of a missing locale leaves this state.
+				m.Sh(c.sql + " postgres -c 'alter database template1 is_template false' -c 'drop database template1'")
 			}
+
+			// The settings lead to another server than the one in the folder of the dump.
+			m.Sh("mkdir old; touch old/{PG_VERSION,ibdata1}; sed 's|src/db.sql|old.sql|' coffer.toml >old.toml")
+			m.outputs("export COFFER_CONFIG=~/old.toml; coffer backup old.sql; ! coffer load old --yes",
+				"leave out --yes")
 			m.outputs(count, "140000")
 			m.Types("bash", "-c", load).Answers("There is no undo.", "y").Ends(0)
 			m.outputs(count, "120000")
