@@ -4,7 +4,6 @@
 import hashlib
 import os
 import pathlib
-import random
 import socket
 import stat
 import sys
@@ -24,7 +23,8 @@ def files(folder):
     for path in "big", "empty", "a/b/c":
         os.makedirs(path)
 
-    write("large", random.Random(1).randbytes(70_000) * 61)
+    write("large", b"".join(b"block %09d\n" % i * 1000 for i in range(270)))
+    write("noise", os.urandom(70_000))
     write("text", b"compressible\n" * 3000)
     write("nothing", b"")
     write("looks like an empty directory", b"\1\0\0")

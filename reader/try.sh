@@ -35,7 +35,7 @@ try_backups() {
 	remember first
 	first=$(newest)
 
-	rm -r "$files"/{big,holes,large}
+	rm -r "$files"/{big,holes,large,noise}
 	head -c 100000 /dev/urandom >"$files/other cipher"
 	GODEBUG=cpu.aes=off run coffer backup --accept
 	remember second
