@@ -17,6 +17,7 @@ TEST_PACKAGES := softhsm2 acl attr bindfs btrfs-progs busybox-static curl dbus-d
 HEAVY_PACKAGES := awscli chromium crun desktop-file-utils docker.io firefox-esr fish iptables \
   libavcodec59 libglib2.0-bin mariadb-server podman polkitd postgresql prometheus python3-boto3 rpm s3cmd s3fs \
   systemd udisks2 wine wine64 zsh
+READER_PACKAGES := b3sum python3-boto3 python3-cbor2 python3-cryptography python3-zstandard
 
 # Tests that need HEAVY_PACKAGES. "make test" runs all other tests, and "make test-heavy" runs these.
 HEAVY := TestAWSCopy TestBoto3 TestEndpointFollowsSettings TestEndpointOverTLS TestQuickStart \
@@ -104,7 +105,7 @@ PACKAGED := TestFamily|TestRelease|TestPackagesReproducible
 SLOW := TestPhotosInFirefox|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
-test-all: need-heavy check-fast test test-heavy test-race test-programs test-bindings test-kernel ## test, and also linters, browsers, Wine, Docker, databases, the race detector and a real kernel; needs root
+test-all: need-heavy check-fast test test-heavy test-race test-programs test-compatibility test-bindings test-kernel ## test, and also linters, browsers, Wine, Docker, databases, the race detector and a real kernel; needs root
 
 .PHONY: test-release
 test-release: test-all test-race-heavy test-mysql cross test-packages test-searches test-phones ## everything: test-all, test-race-heavy, test-mysql, cross, test-packages, test-searches and test-phones
@@ -127,6 +128,23 @@ test-programs: need-heavy tools sdks ## all client programs of the S3 endpoint, 
 	go test -tags exhaustive -count=1 -timeout 40m ./proxy
 	go test -tags exhaustive -count=1 -timeout 40m -run Firefox ./service/internal/web
 	go test -tags exhaustive -count=1 -timeout 40m -parallel 3 -run '$(SLOW)' ./test/e2e
+
+.PHONY: test-compatibility
+test-compatibility: need-heavy test-reader ## test-reader, old programs, and the stored releases in a browser; see COMPATIBILITY.md
+	$(GO_TEST) -tags exhaustive -run 'TestOldPrograms|TestStoredReleases(InChromium|WithReader)' ./test/e2e
+
+.PHONY: test-reader
+test-reader: need-reader all ## the second reader against coffer, and coffer against the objects of a later release; needs root
+	reader/try.sh
+	reader/newer.sh
+
+# Under its own host name, the stored computer differs from each computer that runs the tests.
+.PHONY: stored-target
+stored-target: STORED = $(CURDIR)/testdata/releases/$(or $(VERSION),$(error name the release: VERSION=1.2.3))
+stored-target: need-reader test-tools ## writes testdata/releases/VERSION, once for each release; needs root (VERSION=1.2.3)
+	@test ! -e $(STORED) || { echo "$(STORED) exists, and must never change." >&2; exit 1; }
+	unshare --uts sh -c 'hostname stored-release && exec "$$@"' sh \
+	  $(GO_TEST) -tags exhaustive -run '^TestStoreRelease$$' ./test/e2e -args -store-in=$(STORED)
 
 .PHONY: pictures
 pictures: need-heavy tools ## pictures of the page and the wizard in .cache/pictures: wide and narrow, light and dark
@@ -215,11 +233,13 @@ cross: $(TOOLS)/staticcheck ## coffer for Windows, macOS, FreeBSD and Linux on a
 	export CGO_ENABLED=0; for system in windows/amd64 darwin/arm64; do export GOOS=$${system%/*} GOARCH=$${system#*/}; \
 	  $(TOOLS)/staticcheck -tests=false -checks inherit,-U1000 $$(go list -deps ./cmd/coffer | grep ^coffer); done
 
-.PHONY: need-demo need-test need-heavy
+.PHONY: need-demo need-test need-reader need-heavy
 need-demo:
 	@.ci/need $(DEMO_PACKAGES)
 need-test:
 	@.ci/need $(TEST_PACKAGES)
+need-reader:
+	@.ci/need $(TEST_PACKAGES) $(READER_PACKAGES)
 need-heavy:
 	@.ci/need $(TEST_PACKAGES) $(HEAVY_PACKAGES)
 

@@ -38,6 +38,7 @@ var light = map[string]string{
 	"curl":             "curl",
 	"dbus-daemon":      "dbus-daemon",
 	"fusermount3":      "fuse3",
+	"getfattr":         "attr",
 	"ip":               "iproute2",
 	"mandoc":           "mandoc",
 	"mergerfs":         "mergerfs",

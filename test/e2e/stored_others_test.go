@@ -1,0 +1,131 @@
+//go:build exhaustive
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/chromedp/cdproto/browser"
+	"github.com/chromedp/chromedp"
+
+	"coffer/test/need"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
+)
+
+// TestStoredReleasesInChromium opens each stored target with recover.html and two sheets, and saves its files.
+func TestStoredReleasesInChromium(t *testing.T) {
+	need.Programs(t, "chromium", "python3")
+	overReleases(t, func(t *testing.T, release string) {
+		ctx := browse(t)
+		for _, kind := range []string{"folder", "bucket"} {
+			a := unpack(t, release, kind)
+			a.install()
+			downloads := browser.SetDownloadBehaviorParams{Behavior: "allow", DownloadPath: a.Home}
+			_, err := chromedp.CallBrowser(ctx, browser.SetDownloadBehavior, downloads)
+			must(t, err)
+
+			page := &album{parent: parent{a.machine}, window: chromium{ctx}}
+			must(t, chromedp.Do(ctx, chromedp.Navigate("file://"+a.Path("usr/lib/coffer/restore", pageOnDisk))))
+			must(t, chromedp.Do(ctx, chromedp.SetUploadFiles(chromedp.CSS("#disk"), []string{a.target})))
+			page.sees("two sheets with the date")
+			for _, number := range a.sheets(2, 0) {
+				page.run("window.box = document.activeElement")
+				must(t, chromedp.Do(ctx, chromedp.KeyEvent(number)))
+				page.is("box.className !== ''", "true")
+			}
+
+			page.press("All folders and files")
+			page.press("Save everything")
+			testuser.Eventually(t, "src.zip", func() bool { return a.Succeeds("test", "-s", "src.zip") })
+
+			// The page changes odd names, so only the contents are compared.
+			a.Sh(`python3 -m zipfile -e src.zip .
+				hashes() { grep -aoE '[0-9a-f]{64}' | sort; }
+				diff <(hashes <expected/last) <(find src -type f -exec sha256sum {} + | hashes)`)
+		}
+	})
+}
+
+// TestStoredReleasesWithReader keeps reader.py, and so the FORMAT.md files, valid for the backups of each release.
+func TestStoredReleasesWithReader(t *testing.T) {
+	need.Programs(t, "/usr/bin/python3")
+	overReleases(t, func(t *testing.T, release string) {
+		restoreNewest := func(a *archive, target string) {
+			name, _, _ := strings.Cut(lastLine(a.python("reader.py", "list", target, keyFile)), " ")
+			a.python("reader.py", "restore", target, keyFile, "out", name)
+		}
+
+		for _, kind := range []string{"folder", "bucket"} {
+			a := unpack(t, release, kind)
+			restoreNewest(a, "target")
+			a.expectFiles("last", "out")
+		}
+
+		phone := unpack(t, release, "phone")
+		restoreNewest(phone, "target/anna")
+		phone.Sh("mv out/export out/database; mv out/files out/photos")
+		phone.expect("phone", phone.listPhone("out"))
+	})
+}
+
+// buildRelease builds coffer from the commit that has stored a release, and returns the folder of the program.
+func buildRelease(t *testing.T, version string) string {
+	return testuser.Build(t, "test/releases/"+version, fmt.Sprintf(`set -o pipefail
+		commit=$(git log -1 --format=%%H -- testdata/releases/%s/SHA256SUMS)
+		source=$(mktemp -d)
+		trap 'rm -rf "$source"' EXIT
+		git archive "${commit:?the stored release is not committed}" | tar -x -C "$source"
+		cd "$source"
+		CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags='-s -w' -o "$OUT/" ./cmd/coffer`, version))
+}
+
+// TestOldPrograms lets each release and this code take turns to back up and prune one target. Each prune deletes a
+// backup of the other program. Then both restore all backups that are left.
+func TestOldPrograms(t *testing.T) {
+	overReleases(t, func(t *testing.T, release string) {
+		// Scripts find coffer by PATH, so each machine runs its own program.
+		old := newMachine(t, "PATH="+buildRelease(t, filepath.Base(release))+":"+os.Getenv("PATH"))
+		current := newMachine(t)
+		machines := []*machine{old, current}
+		target := t.TempDir()
+		current.SetUp(target)
+		current.Write("src/shared", random(1<<20))
+		current.Sh("coffer backup")
+		old.Sh("coffer recover --yes --target " + target + " --paper-key " + current.Path("key"))
+
+		for i, m := range machines {
+			m.Write("coffer.toml", fmt.Sprintf("host = 'host%d'\n%s", i, m.Read("coffer.toml")))
+		}
+
+		// kept has the files of each backup, by the flags that choose it.
+		kept := make(map[string]map[string]string)
+		for turn := range 4 {
+			writer := machines[turn%2]
+			pruner := machines[1-turn%2]
+
+			// Both files share a pack, so the prune must copy the one that stays.
+			writer.Write(fmt.Sprint("src/turn", turn), random(100_000))
+			writer.Write("src/waste", random(1<<20))
+			writer.Sh("coffer backup")
+			waste := writer.newest()
+			writer.Sh("rm src/waste; coffer backup")
+			kept[fmt.Sprintf("--from host%d --at %s", turn%2, writer.newest())] = describe(t, writer.Path("src"))
+
+			writer.Sh("coffer forget " + waste)
+			pruner.prune()
+		}
+
+		for _, m := range machines {
+			m.Sh("coffer check")
+			for flags, want := range kept {
+				m.Sh("rm -rf out; coffer restore '~/src' --to out " + flags)
+				testfiles.Same(t, describe(t, m.Path("out/src")), want)
+			}
+		}
+	})
+}
