@@ -20,8 +20,17 @@ const Address = "https://coffer.example.org"
 //go:embed configs/coffer.toml
 var ExampleSettings string
 
-// version is set by the build: -ldflags "-X coffer.version=1.2.3".
-var version string
+// packaging/build.sh sets these variables.
+var version, commitTime string
+
+// Build returns [Version]. In a package, it adds the Unix time of the commit, as in 1.0.0-rc.1+1798370000, because many
+// commits have the same version.
+func Build() string {
+	if commitTime == "" {
+		return Version()
+	}
+	return Version() + "+" + commitTime
+}
 
 // Version returns the version that the build has set, or otherwise the revision of the source, or "devel".
 func Version() string {

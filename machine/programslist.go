@@ -40,7 +40,7 @@ func (t *Target) installPrograms(from, to string) (changed bool, err error) {
 	if len(keys) == 0 {
 		return copyPrograms(from, to)
 	}
-	return updatePrograms(from, to, coffer.Version(), keys[0].Repository(t.State().ID), t.Machine.Log)
+	return updatePrograms(from, to, coffer.Build(), keys[0].Repository(t.State().ID), t.Machine.Log)
 }
 
 // updatePrograms is like [copyPrograms], but keeps the unchanged programs of a later release.
@@ -114,15 +114,18 @@ func readRegular(file string, limit int64) []byte {
 	return content
 }
 
-var releasePattern = regexp.MustCompile(`^(\d+)\.(\d+)\.(\d+)(?:[-+~]rc\.(\d+))?`)
+var releasePattern = regexp.MustCompile(`^(\d+)\.(\d+)\.(\d+)(?:[-+~]rc\.(\d+))?(?:\+(\d+))?`)
 
-// releaseOrder returns numbers by which releases are sorted. A build without a version comes before all releases.
+// releaseOrder returns numbers by which the results of [coffer.Build] are sorted. A build without a version comes
+// before all releases.
 func releaseOrder(release string) (order []int) {
 	match := releasePattern.FindStringSubmatch(release)
 	if match == nil {
 		return nil
 	}
 
+	// A missing time of the commit counts as zero.
+	match[5] = "0" + match[5]
 	for _, digits := range match[1:] {
 		n, err := strconv.Atoi(digits)
 		if err != nil {

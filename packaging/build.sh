@@ -6,7 +6,7 @@
 #   FORMATS        default "deb rpm tar.gz image"
 #   RESTORE        build coffer-restore for these systems, for example "linux/amd64 windows/amd64"
 #   LIBHEIF        "no" leaves out the decoder for HEIC photos
-#   VERSION        default the version of the last tag
+#   VERSION        default the content of the file VERSION
 #   TOOLS          the folder with the programs nfpm, cyclonedx-gomod and image
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -22,19 +22,20 @@ names=("$@")
 tools=$(realpath "${TOOLS:-.cache/bin}")
 ADDRESS=$(sed -n 's/^const Address = "\(.*\)"/\1/p' coffer.go)
 epoch=$(git log -1 --format=%ct)
-if [[ -z ${VERSION:-} ]]; then # 1.2.3, 1.2.3+4+gabc after the tag, or 0~git... before the first tag
-	VERSION=$(git describe --tags --match 'v[0-9]*' 2>/dev/null) ||
-		VERSION=0~git$(date -d "@$epoch" +%Y%m%d%H%M%S).$(git rev-parse --short=12 HEAD)
-	VERSION=${VERSION#v}
-	VERSION=${VERSION//-/+}
-fi
-export VERSION ADDRESS SOURCE_DATE_EPOCH=$epoch
+VERSION=${VERSION:-$(<VERSION)}
+# dpkg and rpm sort 1.0.0~rc.1 before 1.0.0.
+PACKAGE_VERSION=${VERSION//-/\~}
+export VERSION PACKAGE_VERSION ADDRESS SOURCE_DATE_EPOCH=$epoch
+module=$(go list -m)
 stage=$(mktemp -d)
 trap 'rm -rf "$stage"' EXIT
 mkdir -p "$out"
 
 # compile PACKAGE FILE
-compile() { go build -buildvcs=false -ldflags "-s -w -buildid= -X coffer.version=$VERSION" -o "$2" "$1"; }
+compile() {
+	local flags="-s -w -buildid= -X $module.version=$VERSION -X $module.commitTime=$epoch"
+	go build -buildvcs=false -ldflags "$flags" -o "$2" "$1"
+}
 
 # program CGO NAME
 program() {
@@ -107,7 +108,7 @@ papers() {
 	local doc=usr/share/doc/$1
 	file LICENSE "$doc/copyright"
 	{
-		printf '%s (%s) unstable; urgency=medium\n\n' "$1" "$VERSION"
+		printf '%s (%s) unstable; urgency=medium\n\n' "$1" "$PACKAGE_VERSION"
 		git log -50 --format='  * %s'
 		printf '\n -- The coffer authors <coffer@localhost>  %s\n' "$(date -R -d "@$epoch")"
 	} | gzip -9n | text "$doc/changelog.gz"
@@ -144,7 +145,7 @@ app() {
 	local contents=$work/coffer.app/Contents
 	install -Dm755 -t "$contents/MacOS" packaging/macos/open-page "$root/usr/bin/coffer"
 	install -Dm644 -t "$contents/Resources" packaging/macos/coffer.icns LICENSE
-	sed "s/@VERSION@/$VERSION/" packaging/macos/Info.plist >"$contents/Info.plist"
+	sed "s/@VERSION@/${VERSION%%-*}/" packaging/macos/Info.plist >"$contents/Info.plist"
 	cp -r "$root/usr/lib" "$contents/"
 	find "$contents" -exec touch -d "@$epoch" {} +
 	(cd "$work" && find coffer.app -type f | sort | zip -qX -@ "$out/coffer_darwin_$GOARCH.zip")

@@ -2,7 +2,7 @@
 name: coffer-vault
 arch: ${GOARCH}
 platform: linux
-version: ${VERSION}
+version: ${PACKAGE_VERSION}
 version_schema: none
 maintainer: The coffer authors <coffer@localhost>
 homepage: ${ADDRESS}

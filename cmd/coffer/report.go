@@ -16,7 +16,7 @@ func (s *status) bugReport(m *machine.Machine) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 
-	line("coffer %s, %s/%s", coffer.Version(), runtime.GOOS, runtime.GOARCH)
+	line("coffer %s, %s/%s", coffer.Build(), runtime.GOOS, runtime.GOARCH)
 	for _, way := range m.Ring.Profile().Ways() {
 		line("key: %s", way.Kind)
 	}

@@ -17,6 +17,11 @@ func TestPackages(t *testing.T) {
 	host := testuser.New(t)
 	for name, want := range map[string]string{"coffer": "/usr/bin/cofferd", "coffer-vault": "/usr/lib/systemd/system/coffer-vault.service"} {
 		host.Sh("rpm -qlp " + packages(t) + "/" + name + "_" + runtime.GOARCH + ".rpm | grep -x " + want)
+
+		// The release must count as an update of its candidate.
+		host.Sh("package=" + packages(t) + "/" + name + "_" + runtime.GOARCH + `
+			dpkg --compare-versions "$(dpkg-deb -f $package.deb Version)" lt 1.0.0
+			test "$(rpm --eval "%{lua:print(rpm.vercmp('$(rpm -qp --qf %{VERSION} $package.rpm)', '1.0.0'))}")" = -1`)
 	}
 	device := host.Loop("256M", "mkfs.ext4 -q -L Backup -E root_owner=4711:4711")
 	b := boot(t, "coffer", "coffer-vault")

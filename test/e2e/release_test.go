@@ -47,6 +47,6 @@ func TestRelease(t *testing.T) {
 // TestPackagesReproducible: two builds of the same commit are equal.
 func TestPackagesReproducible(t *testing.T) {
 	t.Parallel()
-	testuser.Build(t, "test/again", `VERSION=1.0 FORMATS="deb rpm" packaging/build.sh "$OUT" coffer-vault
+	testuser.Build(t, "test/again", `VERSION=1.0.0-rc.1 FORMATS="deb rpm" packaging/build.sh "$OUT" coffer-vault
 		for file in "$OUT"/*.{deb,rpm}; do cmp "$file" "`+packages(t)+`/${file##*/}"; done`)
 }

@@ -32,7 +32,8 @@ func TestUnitScores(t *testing.T) {
 func packages(t testing.TB) string {
 	need.Mounts(t)
 	need.Programs(t, "rpm")
-	return testuser.Build(t, "test/packages", `VERSION=1.0 FORMATS="deb rpm image" RESTORE=linux/amd64 packaging/build.sh "$OUT"`)
+	return testuser.Build(t, "test/packages",
+		`VERSION=1.0.0-rc.1 FORMATS="deb rpm image" RESTORE=linux/amd64 packaging/build.sh "$OUT"`)
 }
 
 // booted is a machine with its own systemd; see testdata/boot.sh. Root runs its commands, and Home is its root folder.
