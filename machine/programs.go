@@ -39,8 +39,8 @@ Have your recovery sheet ready, or the password if you use one.
 
 coffer is at ` + coffer.Address + "\n"
 
-// writeFolderNote writes programsNote to the folder of the target, unless the file exists. It ignores errors, because
-// the backups do not need the file.
+// writeFolderNote writes programsNote to the folder of the target, unless the file exists, and copies the specification
+// of this installation there. It only logs errors, because the backups do not need these files.
 func (t *Target) writeFolderNote(ctx context.Context) {
 	dir := t.Dir()
 	if dir == "" {
@@ -49,26 +49,37 @@ func (t *Target) writeFolderNote(ctx context.Context) {
 
 	err := t.guard.Do(ctx, func() error {
 		note := filepath.Join(dir, programsNote)
-		if disk.Exists(note) {
+		if !disk.Exists(note) {
+			if err := durable.WriteFile(note, []byte(folderNote), 0o600); err != nil {
+				return err
+			}
+		}
+
+		from := installedWith(specificationFolder)
+		if from == "" {
 			return nil
 		}
-		return durable.WriteFile(note, []byte(folderNote), 0o600)
+		return copySpecification(filepath.Join(from, specificationFolder), filepath.Join(dir, specificationFolder))
 	})
 	if err != nil {
-		t.Machine.Log.Warn("the folder has no note for people", zap.String("target", t.Name), zap.Error(err))
+		t.Machine.Log.Warn("the folder lacks its note or the specification",
+			zap.String("target", t.Name), zap.Error(err))
 	}
 }
 
-// Programs returns the folder of this installation that contains the restore programs, or "". It is next to the
+// Programs returns the folder of this installation that contains the restore programs, or "".
+func Programs() string { return installedWith(programsNote) }
+
+// installedWith returns the folder with this installation's files for disks, or "" if it lacks name. It is next to the
 // program, or where a package puts it.
-func Programs() string {
+func installedWith(name string) string {
 	program, err := os.Executable()
 	if err == nil {
 		program, err = filepath.EvalSymlinks(program)
 	}
 	for _, dir := range []string{"../lib/coffer/restore", "restore"} {
 		dir = filepath.Join(filepath.Dir(program), dir)
-		if err == nil && disk.Exists(filepath.Join(dir, programsNote)) {
+		if err == nil && disk.Exists(filepath.Join(dir, name)) {
 			return dir
 		}
 	}
@@ -146,9 +157,9 @@ func (t *Target) checkPrograms(from, dir string) string {
 const programsFolder = "restore"
 
 var (
-	// programName matches the names of coffer's restore programs.
-	programName = regexp.MustCompile(
-		`^(?i:restore\.(sh|exe)|open the photos\.html?|restore/(Linux|Darwin|[a-z]+BSD)-\w+)$`)
+	// programName matches the names of coffer's restore programs, and of their licences.
+	programName = regexp.MustCompile(`^(?i:restore\.(sh|exe)|open the photos\.html?|` +
+		`restore/((Linux|Darwin|[a-z]+BSD)-\w+|reader\.py|LICENCES\.txt))$`)
 	// lookalike matches other programs that a person would take for one of them.
 	lookalike = regexp.MustCompile(`^(?i)(restore|recover|read ?me|open.*photo).*\.` +
 		`(app|bat|cmd|com|command|desktop|exe|hta|html?|jar|js|lnk|msi|ps1|py|scr|sh|url|vbs)$`)

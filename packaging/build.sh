@@ -103,10 +103,11 @@ vault() {
 	next="To start this server, type: sudo coffer-vault up"
 }
 
-# papers NAME adds the licence, the changelog, the documents, and for each program a list of its Go modules
+# papers NAME adds the licences, the changelog, the documents, and for each program a list of its Go modules
 papers() {
 	local doc=usr/share/doc/$1
 	file LICENSE "$doc/copyright"
+	packaging/notices.sh | text "$doc/LICENCES.txt"
 	{
 		printf '%s (%s) unstable; urgency=medium\n\n' "$1" "$PACKAGE_VERSION"
 		git log -50 --format='  * %s'
@@ -132,6 +133,7 @@ package() {
 archive() {
 	if [[ $GOOS == windows ]]; then
 		(cd "$root/usr/bin" && zip -qX "$out/$1_windows_$GOARCH.zip" "$1.exe")
+		(cd "$root/usr/share/doc/$1" && zip -qX "$out/$1_windows_$GOARCH.zip" LICENCES.txt)
 		(cd "$root/usr/lib/coffer" && find restore -type f | sort | zip -qX -@ "$out/$1_windows_$GOARCH.zip")
 		return
 	fi
@@ -144,11 +146,19 @@ archive() {
 app() {
 	local contents=$work/coffer.app/Contents
 	install -Dm755 -t "$contents/MacOS" packaging/macos/open-page "$root/usr/bin/coffer"
-	install -Dm644 -t "$contents/Resources" packaging/macos/coffer.icns LICENSE
+	install -Dm644 -t "$contents/Resources" packaging/macos/coffer.icns "$root/usr/share/doc/coffer/LICENCES.txt"
 	sed "s/@VERSION@/${VERSION%%-*}/" packaging/macos/Info.plist >"$contents/Info.plist"
 	cp -r "$root/usr/lib" "$contents/"
 	find "$contents" -exec touch -d "@$epoch" {} +
 	(cd "$work" && find coffer.app -type f | sort | zip -qX -@ "$out/coffer_darwin_$GOARCH.zip")
+}
+
+# image writes the container image. It has no restore programs.
+image() {
+	local documents=(usr/share/doc/coffer/LICENCES.txt usr/lib/coffer/restore/specification)
+	mkdir "$work/documents"
+	(cd "$root" && cp -r --parents "${documents[@]}" "$work/documents")
+	"$tools/image" "$root/usr/bin" "$work/documents" "$out/coffer_image_$GOARCH.tar"
 }
 
 for name in "${names[@]}"; do
@@ -169,7 +179,7 @@ for name in "${names[@]}"; do
 			app
 			;;
 		*-tar.gz) archive "$name" ;;
-		linux-image) "$tools/image" "$root/usr/bin" "$out/${name}_image_$GOARCH.tar" ;;
+		linux-image) image ;;
 		linux-*) package "$name" "$format" ;;
 		esac
 	done

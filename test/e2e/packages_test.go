@@ -17,6 +17,7 @@ func TestPackages(t *testing.T) {
 	host := testuser.New(t)
 	for name, want := range map[string]string{"coffer": "/usr/bin/cofferd", "coffer-vault": "/usr/lib/systemd/system/coffer-vault.service"} {
 		host.Sh("rpm -qlp " + packages(t) + "/" + name + "_" + runtime.GOARCH + ".rpm | grep -x " + want)
+		host.Sh("dpkg-deb -c " + packages(t) + "/" + name + "_" + runtime.GOARCH + ".deb | grep doc/.*/LICENCES.txt")
 
 		// The release must count as an update of its candidate.
 		host.Sh("package=" + packages(t) + "/" + name + "_" + runtime.GOARCH + `
@@ -118,6 +119,11 @@ func TestImage(t *testing.T) {
 
 	m.Write("srv/letter", "first")
 	m.Must("coffer", "setup", "--folder", "/srv", "--target", "/disk", "--paper-key", "/coffer/paper.key")
+	licences := m.Read("usr/share/doc/coffer/LICENCES.txt")
+	if licences == "" || m.Read("disk/specification/seal-FORMAT-1.0.0-rc.1.md") == "" {
+		t.Error("the licences or the specification are empty")
+	}
+
 	service := m.Start(config.Config.Cmd[0], config.Config.Cmd[1:]...)
 	service.Until("the first backup", func() bool { return m.Succeeds("coffer", "history") })
 	m.Must("coffer", "pause") // otherwise, a busy machine may back up the second letter first

@@ -54,6 +54,11 @@ func TestDiskRestoresItself(t *testing.T) {
 		unshare --mount bash -euc 'mount --bind disk root/disk; exec env -i PATH=/usr/sbin:/bin chroot root /bin/sh /disk/restore.sh -paper-key /paper.key /out'
 		diff -r docs root/out/*/"$PWD/docs"`)
 
+	// The names stand for Go, a module, code that a module has copied, and a word list.
+	for _, name := range []string{"Go Authors", "Klaus Post", "internal/snapref", "Electronic Frontier"} {
+		m.Must("grep", "-q", name, "disk/restore/LICENCES.txt")
+	}
+
 	// The disk cannot store all names, so restore them from the names that it uses.
 	m.Must(m.Path("usr/bin/coffer"), "restore", m.Path("docs"), "--to", m.Path("disk"))
 	m.Sh(`cd disk/docs; test "$(cat README %72eadme 'at 12%3A00')" = "READMEreadmeat 12:00"; test -e %FF; rm -r ../docs`)
@@ -63,6 +68,7 @@ func TestDiskRestoresItself(t *testing.T) {
 		test ! -e disk/restore.exe; test -e disk/restore/notes`
 	for _, change := range []string{
 		`echo mine >disk/restore/notes; echo steal >disk/restore.sh`,
+		`test -s disk/restore/reader.py; echo steal >disk/restore/reader.py`,
 		`sed -i 's/default-src/img-src/' disk/Open*.html`,
 		`printf X | dd conv=notrunc status=none bs=1 seek=99999 of=$(echo disk/restore/Linux-*)`,
 		`rm disk/restore.sh "disk/READ ME.txt"; echo steal | tee disk/RESTORE.EXE disk/restore/Darwin-arm64`,
@@ -80,6 +86,26 @@ func TestDiskRestoresItself(t *testing.T) {
 	m.Write("disk/restore.sh", "steal")
 	m.Start(m.Path("usr/bin/cofferd"))
 	m.Shows(0, "#!", "cat", "disk/restore.sh")
+}
+
+// Each folder with backups gets the specification, also if its disk gets no restore programs.
+func TestFolderHasSpecification(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.install()
+	m.Write("docs/letter", "Dear Anna,")
+	m.Sh(`mkdir disk; usr/bin/coffer setup --yes --folder "$PWD/docs" --target "$PWD/disk" --paper-key paper.key
+		test "$(ls disk/specification | wc -l)" = 5`)
+
+	// A backup repairs the documents of its own release, and keeps those of others.
+	m.Sh(`cd disk/specification; rm backup-*; echo other | tee seal-FORMAT-{1.0,2.0}.md; cd ../..
+		usr/bin/coffer backup; usr/bin/coffer check
+		rm disk/specification/seal-FORMAT-2.0.md
+		diff -r usr/lib/coffer/restore/specification disk/specification`)
+
+	// It follows no link out of the disk.
+	m.Sh(`rm -r disk/specification; mkdir outside; ln -s ../outside disk/specification
+		usr/bin/coffer backup; rmdir outside`)
 }
 
 // A restore says who owns the files now. In its own user namespace, it cannot give files to other users.

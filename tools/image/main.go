@@ -1,8 +1,9 @@
 // Image writes an image that runs the service, as an OCI layout in a tar file.
 //
-//	image PROGRAMS OUT
+//	image PROGRAMS DOCUMENTS OUT
 //
-// PROGRAMS is a folder with static programs. The variables VERSION, GOARCH, ADDRESS and
+// PROGRAMS is a folder with static programs. The files in the folder DOCUMENTS keep their paths.
+// The variables VERSION, GOARCH, ADDRESS and
 // SOURCE_DATE_EPOCH describe the image. The tar file also has a manifest.json for Docker before
 // version 25, which cannot read a layout.
 package main
@@ -34,24 +35,25 @@ const name = "coffer:latest"
 func main() {
 	log.SetFlags(0)
 	log.SetPrefix("image: ")
-	if len(os.Args) != 3 {
-		log.Fatal("usage: image PROGRAMS OUT")
+	if len(os.Args) != 4 {
+		log.Fatal("usage: image PROGRAMS DOCUMENTS OUT")
 	}
-	if err := write(os.Args[1], os.Args[2]); err != nil {
+	if err := write(os.Args[1], os.Args[2], os.Args[3]); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func write(programs, out string) error {
+func write(programs, documents, out string) error {
 	seconds, err := strconv.ParseInt(os.Getenv("SOURCE_DATE_EPOCH"), 10, 64)
 	if err != nil {
 		return err
 	}
 	created := time.Unix(seconds, 0).UTC()
-	img, err := build(programs, created)
+	img, err := build(programs, documents, created)
 	if err != nil {
 		return err
 	}
+
 	dir, err := os.MkdirTemp("", "image-")
 	if err != nil {
 		return err
@@ -66,6 +68,7 @@ func write(programs, out string) error {
 	if err != nil {
 		return err
 	}
+
 	m, err := img.Manifest()
 	if err != nil {
 		return err
@@ -78,6 +81,7 @@ func write(programs, out string) error {
 	if err := l.WriteFile("manifest.json", old, 0o644); err != nil {
 		return err
 	}
+
 	f, err := os.Create(out)
 	if err != nil {
 		return err
@@ -94,12 +98,16 @@ func write(programs, out string) error {
 }
 
 // build makes an image with one layer.
-func build(programs string, created time.Time) (v1.Image, error) {
+func build(programs, documents string, created time.Time) (v1.Image, error) {
 	var files bytes.Buffer
 	a := archive{tar.NewWriter(&files), created}
 	if err := a.folder(programs, "usr/bin/", 0o755); err != nil {
 		return nil, err
 	}
+	if err := a.folder(documents, "", 0o644); err != nil {
+		return nil, err
+	}
+
 	var roots bytes.Buffer
 	for r := range bundle.Roots() {
 		if err := pem.Encode(&roots, &pem.Block{Type: "CERTIFICATE", Bytes: r.Certificate}); err != nil {
@@ -118,6 +126,7 @@ func build(programs string, created time.Time) (v1.Image, error) {
 	if err := a.Close(); err != nil {
 		return nil, err
 	}
+
 	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) {
 		return io.NopCloser(bytes.NewReader(files.Bytes())), nil
 	}, tarball.WithMediaType(types.OCILayer))
