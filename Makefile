@@ -102,7 +102,7 @@ cover: need-test test-tools ## the coverage of each package by "make test", with
 
 # the tests in test/e2e that the tag exhaustive adds or extends
 PACKAGED := TestFamily|TestRelease|TestPackagesReproducible
-SLOW := TestPhotosInFirefox|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
+SLOW := TestNewHome|TestPhotosInFirefox|TestRecording|TestSQLite|TestDockerProject|TestContainerUsesEndpoint|TestComposeLosesContainer|TestDatabaseServers/MariaDB
 
 .PHONY: test-all
 test-all: need-heavy check-fast test test-heavy test-race test-programs test-compatibility test-bindings test-kernel ## test, and also linters, browsers, Wine, Docker, databases, the race detector and a real kernel; needs root
@@ -231,7 +231,8 @@ cross: $(TOOLS)/staticcheck ## coffer for Windows, macOS, FreeBSD and Linux on a
 	CGO_ENABLED=0 GOOS=darwin GOARCH=arm64 go vet -tags exhaustive,kernel ./...
 	CGO_ENABLED=0 GOOS=windows go vet -tags exhaustive,kernel ./...
 	export CGO_ENABLED=0; for system in windows/amd64 darwin/arm64; do export GOOS=$${system%/*} GOARCH=$${system#*/}; \
-	  $(TOOLS)/staticcheck -tests=false -checks inherit,-U1000 $$(go list -deps ./cmd/coffer | grep ^coffer); done
+	  $(TOOLS)/staticcheck -tests=false -checks inherit,-U1000 \
+	  $$(go list -deps ./cmd/coffer | grep ^$$(go list -m)); done
 
 .PHONY: need-demo need-test need-reader need-heavy
 need-demo:

@@ -11,9 +11,9 @@ import (
 	"runtime/debug"
 )
 
-// Address is the home page of the project, with the releases below it. Only README.md repeats
-// it; packages take it from here.
-const Address = "https://coffer.example.org"
+// Address is the home page of the project, with the releases below it. It is empty until tools/home.sh sets it. Sheets,
+// disks and packages take it from here.
+const Address = ""
 
 // ExampleSettings is a settings file that explains every setting. The manual page coffer.toml(5) has the same text.
 //

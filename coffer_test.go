@@ -331,27 +331,35 @@ func TestNamedTestsExist(t *testing.T) {
 	}
 }
 
-// TestAddress keeps the address of the project in one place. README.md repeats it in the
-// lines that install coffer.
+// TestAddress checks that README.md offers downloads only from the home of the project.
 func TestAddress(t *testing.T) {
-	text, err := os.ReadFile("README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	links := regexp.MustCompile(`https://\S+/coffer_\w+\.`).FindAllString(string(text), -1)
-	if len(links) == 0 {
-		t.Error("README.md does not install a release")
-	}
+	readme := string(readFile(t, "README.md"))
+	links := regexp.MustCompile(`https://\S+/coffer_\w+\.`).FindAllString(readme, -1)
 	for _, link := range links {
 		if !strings.HasPrefix(link, coffer.Address+"/") {
-			t.Errorf("README.md: %s is not below coffer.Address, %s", link, coffer.Address)
+			t.Errorf("README.md: %s is not below coffer.Address, %q", link, coffer.Address)
 		}
 	}
-	err = filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+
+	const placeholder = "\nThere are no downloads yet.\n"
+	if coffer.Address == "" && !strings.Contains(readme, placeholder) {
+		t.Errorf("README.md lacks the line %q, which tools/home.sh replaces", placeholder)
+	}
+	if coffer.Address != "" && len(links) == 0 {
+		t.Error("README.md does not install a release")
+	}
+}
+
+// TestAddressIsNotRepeated keeps the address in one place. README.md repeats it in the lines that install coffer.
+func TestAddressIsNotRepeated(t *testing.T) {
+	if coffer.Address == "" {
+		return
+	}
+	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
-		case d.IsDir() && path != "." && (d.Name()[0] == '.' || path == "bin" || path == "dist"):
+		case d.IsDir() && path != "." && (d.Name()[0] == '.' || within(path, "bin", "dist", "testdata")):
 			return filepath.SkipDir
 		case d.IsDir() || d.Name()[0] == '.' || path == "README.md" || path == "coffer.go":
 			return nil

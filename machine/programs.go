@@ -26,7 +26,7 @@ import (
 // restore programs, the file explains these and contains their version.
 const programsNote = "READ ME.txt"
 
-const folderNote = `BACKUPS
+var folderNote = `BACKUPS
 
 This folder contains encrypted backups. Nobody can read them without their owner's key.
 Do not change or delete anything here.
@@ -36,8 +36,15 @@ If you found this disk, please give it back. There is nothing on it for you.
 If the backups are yours: install coffer on any computer, open it, and choose "Get my files back".
 In a terminal, type "coffer recover".
 Have your recovery sheet ready, or the password if you use one.
+` + addressNote()
 
-coffer is at ` + coffer.Address + "\n"
+// addressNote returns the paragraph that names the home page, if the project has one.
+func addressNote() string {
+	if coffer.Address == "" {
+		return ""
+	}
+	return "\ncoffer is at " + coffer.Address + "\n"
+}
 
 // writeFolderNote writes programsNote to the folder of the target, unless the file exists, and copies the specification
 // of this installation there. It only logs errors, because the backups do not need these files.

@@ -1,6 +1,6 @@
 #!/bin/bash
 # release.sh OUT [KEY] builds all files of a release in the new folder OUT, and signs their
-# checksums with the SSH key KEY. docs/ARCHITECTURE.md lists the steps of a release.
+# checksums with the SSH key KEY. docs/RELEASING.md lists the steps of a release.
 # To test this script with another key, set SIGNERS to a file in the format of packaging/signers.
 set -euo pipefail
 fail() {
@@ -12,7 +12,8 @@ signers=$(realpath "${SIGNERS:-$(dirname "$0")/signers}")
 cd "$(dirname "$0")/.."
 [[ ! -e $out ]] || fail "$out exists; remove it first"
 if [[ -n $key ]]; then # find mistakes before the long build
-	[[ -n $rehearsal ]] || ! grep -q '^const Address = .*example\.org' coffer.go || fail "Address in coffer.go is still an example; see \"Release\" in docs/ARCHITECTURE.md"
+	[[ -n $rehearsal ]] || ! grep -qx 'const Address = ""' coffer.go ||
+		fail "the project has no home; see docs/RELEASING.md"
 	trial=$(mktemp)
 	trap 'rm -f "$trial"' EXIT
 	ssh-keygen -q -Y sign -n file -f "$key" <coffer.go >"$trial"

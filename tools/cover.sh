@@ -13,7 +13,7 @@ chmod 777 "$COFFER_COVER"
 
 # The figure that "go test" prints is the share of the whole module, so sed removes it.
 status=0
-"$@" -cover -covermode=atomic -coverpkg=coffer/... -exec "env GOCOVERDIR=$COFFER_COVER" \
+"$@" -cover -covermode=atomic -coverpkg=./... -exec "env GOCOVERDIR=$COFFER_COVER" \
 	-args -test.gocoverdir="$COFFER_COVER" | sed 's/\tcoverage: .*//' || status=$?
 
 mkdir -p .cache
@@ -33,7 +33,7 @@ awk '
 			if (count[block] > 0) covered[package] += statements[block]
 		}
 		for (package in all) {
-			isForTests = package ~ /^coffer\/(test|bench)\/|test$/
+			isForTests = package ~ /\/(test|bench)\/|test$/
 			if (isForTests || all[package] == 0) continue
 			printf "%-40s %5.1f %% of %d statements\n", package, 100 * covered[package] / all[package], all[package]
 		}

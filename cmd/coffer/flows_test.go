@@ -444,6 +444,9 @@ func TestFolderNote(t *testing.T) {
 	if b, err := os.ReadFile(note); err != nil || !strings.Contains(string(b), `"coffer recover"`) {
 		t.Fatalf("the note is %q, %v", b, err)
 	}
+	if strings.Contains(p.Read("target/READ ME.txt"), "example.org") {
+		t.Error("the note names an address that does not exist")
+	}
 	p.write("target/READ ME.txt", "Anna's")
 	p.write("cake.md", "one")
 	p.run(exitOK, "backup")

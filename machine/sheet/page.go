@@ -117,13 +117,7 @@ func (p Page) Number() string {
 
 // Text returns the words on the page p of the machine with these settings.
 func (p Page) Text(settings *config.User) Text {
-	s := Text{Host: settings.Host, Made: time.Now(), Number: p.Number()}
-
-	// Until the first release, the project has only an example for its address.
-	if !strings.HasSuffix(coffer.Address, ".example.org") {
-		s.Download = coffer.Address
-	}
-
+	s := Text{Host: settings.Host, Made: time.Now(), Number: p.Number(), Download: coffer.Address}
 	for _, t := range settings.Targets {
 		s.Targets = append(s.Targets, TargetText{
 			Text:    Describe(t),

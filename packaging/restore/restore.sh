@@ -5,7 +5,7 @@ set -e
 disk=$(cd "$(dirname "$0")" && pwd)
 program=$disk/restore/$(uname -s)-$(uname -m)
 if [ ! -f "$program" ]; then
-	echo "This disk has no program for $(uname -s) on $(uname -m). Install coffer: @ADDRESS@" >&2
+	echo "This disk has no program for $(uname -s) on $(uname -m). Install coffer.@ADDRESS@" >&2
 	exit 1
 fi
 copy=$(mktemp -d)

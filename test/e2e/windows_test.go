@@ -28,7 +28,8 @@ type onWindows struct {
 // windowsProgram returns the path of coffer.exe, coffer-restore.exe or explorer.exe.
 func windowsProgram(t testing.TB, name string) string {
 	return filepath.Join(testuser.Build(t, "test/windows", `cd test/e2e; GOOS=windows CGO_ENABLED=0 go build -buildvcs=false `+
-		`-overlay=testdata/wine.json -ldflags='-s -w -checklinkname=0' -o "$OUT/" coffer/cmd/coffer coffer/cmd/coffer-restore ./testdata/explorer`), name)
+		`-overlay=testdata/wine.json -ldflags='-s -w -checklinkname=0' -o "$OUT/" `+
+		`../../cmd/coffer{,-restore} ./testdata/explorer`), name)
 }
 
 // newWindows starts a computer. If withDisk is true, its drive E: is the disk "Backup".

@@ -82,7 +82,7 @@ func Program(t testing.TB, name string) string {
 	folder, flags := "test/bin", "-trimpath -buildvcs=false -ldflags='-s -w'"
 	if coverDir != "" {
 		folder = "test/cover"
-		flags += " -cover -covermode=atomic -coverpkg=coffer/..."
+		flags += " -cover -covermode=atomic -coverpkg=./..."
 	}
 
 	build := "go build " + flags + ` -o "$OUT/" ./cmd/`

@@ -3,6 +3,7 @@
 # Like the module of an app in docs/PHONES.md, $OUT is a module that uses this clone.
 set -euo pipefail
 clone=$PWD
+module=$(go list -m)
 
 rm -rf "$OUT/java" "$OUT/src"
 cp tools/gobind/go.mod "$OUT/go.mod"
@@ -15,6 +16,6 @@ replacements=$(go list -m -f '-replace={{.Path}}={{.Path}}@{{.Version}}' golang.
 cd "$OUT"
 export GOFLAGS=-mod=mod
 # shellcheck disable=SC2086
-go mod edit -require=coffer@v0.0.0 -replace=coffer="$clone" $replacements
-go list -deps coffer/appbackup/mobile >/dev/null
-go tool gobind -lang=go,java,objc -outdir=. coffer/appbackup/mobile
+go mod edit -require="$module@v0.0.0" -replace="$module=$clone" $replacements
+go list -deps "$module/appbackup/mobile" >/dev/null
+go tool gobind -lang=go,java,objc -outdir=. "$module/appbackup/mobile"
