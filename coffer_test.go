@@ -380,3 +380,24 @@ func TestVersion(t *testing.T) {
 		t.Error("Version is empty")
 	}
 }
+
+// Git cannot check out a file with such a name on Windows, and "go get" refuses the whole module.
+func TestFileNamesArePortable(t *testing.T) {
+	forbidden := regexp.MustCompile("(?i)^(con|prn|aux|nul|com[1-9]|lpt[1-9])(\\.|$)|[\"'*:;<>?`|\\\\]|.\\.$")
+	err := fs.WalkDir(os.DirFS("."), ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if entry.IsDir() && within(name, ".git", ".cache", "bin", "dist") {
+			return fs.SkipDir
+		}
+
+		if forbidden.MatchString(entry.Name()) {
+			t.Errorf("%s: Windows or Go forbids this name", name)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
