@@ -1,0 +1,50 @@
+# This workflow has never run. Only actionlint has checked it. The tests have run only on Debian 12, so expect failures
+# on macOS and Windows at first. .ci/run has the full set of tests.
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 4 * * 1" # new vulnerabilities appear without a commit
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-latest, macos-latest, windows-latest]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 90
+    steps:
+      - if: runner.os == 'Windows'
+        run: git config --global core.longpaths true
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - name: Test as root, with SoftHSM and MinIO
+        if: runner.os == 'Linux'
+        run: sudo env "PATH=$PATH" make test
+      - name: Run the tests that need only Go
+        if: runner.os != 'Linux'
+        run: go test -timeout 60m ./...
+
+  govulncheck:
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: go run golang.org/x/vuln/cmd/govulncheck@latest ./cmd/... ./appbackup/...
