@@ -71,7 +71,7 @@ else
 endif
 
 .PHONY: recording
-recording: need-demo ## records the picture in README.md from a real session
+recording: need-demo ## records the picture in QUICKSTART.md from a real session
 	go test -count=1 -timeout 1h -tags exhaustive -run '^TestRecording$$' ./test/e2e -args -picture=$(CURDIR)/docs/demo.svg
 
 # Many tests only wait, so more of them run at once than there are cores. The longest packages come first.
@@ -286,7 +286,6 @@ $(TOOLS)/%: tools/go.mod
 
 PACKAGING := $(TOOLS)/cyclonedx-gomod $(TOOLS)/image $(TOOLS)/nfpm
 # Packages contain a checksum of cyclonedx-gomod, so its build must give the same bytes on every machine.
-$(PACKAGING): export GOTOOLCHAIN = $(shell sed -n 's/^toolchain //p' go.mod)
 $(PACKAGING): export GOFLAGS = -trimpath -buildvcs=false
 $(PACKAGING): export CGO_ENABLED = 0
 
@@ -294,9 +293,12 @@ $(PACKAGING): export CGO_ENABLED = 0
 packages: $(PACKAGING) ## deb and rpm of coffer and coffer-vault for this machine, into dist/
 	FORMATS="deb rpm" packaging/build.sh dist
 
+# A release and its tools are built with exactly the compiler that go.mod names.
 .PHONY: release
-release: $(PACKAGING) ## packages, archives and images for all systems, into dist/ (KEY=FILE signs them with an SSH key)
+release: export GOTOOLCHAIN = $(shell sed -n 's/^toolchain //p' go.mod)
+release: ## packages, archives and images for all systems, into dist/ (KEY=FILE signs them with an SSH key)
 	@.ci/need $(RELEASE_PACKAGES)
+	$(MAKE) --no-print-directory --always-make $(PACKAGING)
 	packaging/release.sh dist $(KEY)
 
 .PHONY: bench-backup

@@ -1,7 +1,7 @@
 #!/bin/bash
 # build.sh OUT [NAME...] writes packages of the programs NAME to the folder OUT. Without NAME, it
-# builds coffer and coffer-vault. The same commit always gives the same bytes, because all files get
-# the time of the commit, and go.mod names the compiler. These variables change what it builds:
+# builds coffer and coffer-vault. The same commit and compiler always give the same bytes, because
+# all files get the time of the commit. These variables change what it builds:
 #   GOOS, GOARCH   the system; default this one
 #   FORMATS        default "deb rpm tar.gz image"
 #   RESTORE        build coffer-restore for these systems, for example "linux/amd64 windows/amd64"
@@ -12,8 +12,8 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 umask 022
 export LC_ALL=C TZ=UTC GOFLAGS=-trimpath
-GOTOOLCHAIN=$(sed -n 's/^toolchain //p' go.mod) GOOS=$(go env GOOS) GOARCH=$(go env GOARCH)
-export GOTOOLCHAIN GOOS GOARCH
+GOOS=$(go env GOOS) GOARCH=$(go env GOARCH)
+export GOOS GOARCH
 host="GOOS=$(go env GOHOSTOS) GOARCH=$(go env GOHOSTARCH)"
 out=$(realpath -m "$1")
 shift
