@@ -20,7 +20,7 @@ import (
 
 var picture = flag.String("picture", "", "file for the picture of TestRecording; \"make recording\" sets it")
 
-// TestRecording runs what the picture in README.md shows: a setup with a vault, a restored file, and a new laptop.
+// TestRecording runs what the picture in QUICKSTART.md shows: a setup with a vault, a restored file, and a new laptop.
 func TestRecording(t *testing.T) {
 	t.Parallel()
 	v := startVault(t)
