@@ -61,7 +61,7 @@ func (x *run) touchedPaths() []string {
 		paths = append(paths, path)
 	}
 
-	// No event says that a program has unlocked a file.
+	// Try the files again that were locked last time, because no event says that a program has unlocked a file.
 	for _, f := range b.problems.Failed {
 		if f.Err == report.ErrInUse.Error() {
 			paths = append(paths, f.Path)

@@ -357,7 +357,8 @@ func (b *importer) reportProgress(path string) {
 }
 
 // readDir returns the entries of a directory of the other repository. If the directory is unreadable, readDir records
-// the failure and marks e as missing. It returns an error only if ctx is done, or if the directory is newer.
+// the failure and marks e as missing. It returns an error only if ctx is done, or if a newer coffer has written the
+// directory.
 func (b *importer) readDir(
 	ctx context.Context, path string, there *foreignEntry, e *tree.Entry,
 ) ([]foreignEntry, error) {

@@ -17,8 +17,8 @@ import (
 )
 
 // Import copies snapshots of the repository from, except those that were copied before. originals come from
-// [snapshot.Catalog.Originals]. progress may be nil. If a snapshot has a higher write version, Import copies the
-// others, and returns [report.ErrVersion].
+// [snapshot.Catalog.Originals]. progress may be nil. If a newer coffer has written fields that a copy would lose,
+// Import skips that snapshot, copies the others, and returns [report.ErrVersion].
 func Import(
 	ctx context.Context, from, to *snapshot.Catalog, originals []*snapshot.Snapshot, progress func(report.Progress),
 ) (ImportReport, error) {

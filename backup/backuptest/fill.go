@@ -47,6 +47,7 @@ type filler struct {
 	random *rand.ChaCha8
 }
 
+// fill implements [Fill]. The backup has folders of photos that cannot be read, 15 real films, and the file "letter".
 func (f filler) fill(host string, terabytes float64) {
 	ctx := f.t.Context()
 	publisher, err := f.repo.Begin(ctx)

@@ -61,14 +61,17 @@ func below(dir, path string) (name string, ok bool) {
 // after reports whether the machine began b after other.
 func (b Backup) after(other Backup) bool { return snapshot.OldestFirst(b.Snapshot, other.Snapshot) > 0 }
 
-// continues reports whether the checkpoint b began with the files of an earlier backup of its source.
+// continues reports whether the checkpoint b began with the files of earlier, a backup of the same source. A run builds
+// only on a backup that has the same repository and path, and is of the same kind: a folder or a single file.
 func (b Backup) continues(earlier Backup) bool {
 	return b.Repo == earlier.Repo && b.Path == earlier.Path && b.Single == earlier.Single
 }
 
 // OnDisk reports whether b has saved files of the machine, and not a bucket or the output of a command.
 func (b Backup) OnDisk() bool {
-	// An imported snapshot has neither sources nor settings. A machine that backs up only buckets has settings.
+	// Sources lists the sources that are on a disk. An imported snapshot has neither this list nor settings, so only
+	// its form decides: the output of a command is a single file. A machine that backs up only buckets has an empty
+	// list, too, but it has settings.
 	if len(b.Sources) == 0 && len(b.Settings) == 0 {
 		return !b.Single
 	}

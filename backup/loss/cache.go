@@ -60,8 +60,9 @@ func (state *sourceState) absorb(all []*snapshot.Snapshot) {
 	state.includeEarlier(all)
 }
 
-// includeEarlier widens a loss of absent files by the open losses that end inside it. A new machine may have opened it
-// before it saw the target at which the old machine had reported ransomware.
+// includeEarlier widens an open loss of absent files. It includes each loss in all that was never closed, and whose To
+// is between From and To of this loss. A new machine may have opened its loss before it saw the target at which the old
+// machine had reported ransomware.
 func (state *sourceState) includeEarlier(all []*snapshot.Snapshot) {
 	if !state.Loss.Open() || !state.Loss.Absent {
 		return

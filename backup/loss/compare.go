@@ -305,7 +305,7 @@ func (c *comparison) entry(ctx context.Context, in comparedDir, old, fresh *tree
 	return nil
 }
 
-// isStale reports whether fresh is an earlier version of the file old, and c.tooOld says that the newer one is missed.
+// isStale reports whether fresh is an earlier version of the file old, and c.tooOld says that old must count as absent.
 func (c *comparison) isStale(name string, old, fresh *tree.Entry) bool {
 	isEarlierVersion := hasContent(old) && hasContent(fresh) && !hasNoise(fresh) && Older(fresh.Mtime, old.Mtime)
 	return isEarlierVersion && c.tooOld != nil && c.tooOld(name, fresh.Mtime)
@@ -434,8 +434,8 @@ func (c *comparison) newNoise() map[string][]string {
 	return noise
 }
 
-// pairUp gives each deleted file one of the files with noise, as long as there are some. Most ransomware appends to the
-// name, so such pairs come first. Both lists are sorted by path.
+// pairUp marks deleted files as garbled, and gives each the path of the noise that has probably replaced it, until the
+// noise runs out. Most ransomware appends to the name, so such pairs come first. Both lists are sorted by path.
 func pairUp(files []*Gone, noise []string) {
 	taken := make([]bool, len(noise))
 	give := func(g *Gone, i int) {

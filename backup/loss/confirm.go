@@ -119,7 +119,8 @@ type fileVersion struct {
 }
 
 // lookalikes returns the files in backups that have the name and size of a deleted file in copies, but another content.
-// It need not compare contents: the earlier search in these backups would have found an equal one.
+// Such files must not count as copies. It need not compare contents: the earlier search in these backups would have
+// found an equal one.
 func lookalikes(ctx context.Context, backups []Side, copies map[content]bool) (map[fileVersion]bool, error) {
 	others := make(map[fileVersion]bool)
 	for _, b := range backups {

@@ -228,8 +228,9 @@ func (f *finder) newestLostVersions(ctx context.Context, backups []Side) map[str
 	return versions
 }
 
-// olderThanLostVersion reports whether the loss may have taken a newer version of a file. The user may have restored
-// the file from a disk that lacks this version.
+// olderThanLostVersion reports whether a present file with this mtime is older than a version that the loss has taken.
+// The user may have restored the file from a disk that lacks this version. If the lost versions are unknown, it returns
+// true.
 func (f *finder) olderThanLostVersion(name string, mtime tree.Time) bool {
 	versions := f.lostVersions()
 	newest, wasLost := versions[name]
@@ -240,7 +241,9 @@ func (f *finder) olderThanLostVersion(name string, mtime tree.Time) bool {
 // noise in a loss by ransomware.
 func (f *finder) isSound(g Gone) bool { return g.content.Size > 0 && !(g.noise && f.Loss.Garbled) }
 
-// compareAll calls use for the gone files of each backup except the first.
+// compareAll compares each backup except the first with the present one, the newest first, and calls use for the gone
+// files. In a checkpoint, it ignores files that were modified before the last complete backup began. visits is as in
+// [comparison].
 func (f *finder) compareAll(ctx context.Context, backups []Side, visits func(string) bool, use func(Gone, Side)) {
 	// Most directories are the same in many backups. The newest backup comes first, so it stands for the others.
 	// Inherited backups have a set of their own, because their gone files are absent instead of deleted.

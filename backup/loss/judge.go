@@ -207,8 +207,9 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 	}
 }
 
-// compare updates the list with the files that old has lost. It reports whether it could read all directories.
-// Otherwise, the difference of the totals counts as gone.
+// compare updates the list with the files that old has and the snapshot has lost. If inherited is true, this machine
+// may never have had the files of old. The result says whether it could read all directories. Otherwise, the difference
+// of the totals counts as gone.
 func (j *Judgment) compare(ctx context.Context, old Side, inherited bool) bool {
 	c := &comparison{
 		old:         old,
@@ -258,7 +259,8 @@ func (j *Judgment) addTotals(old Side, inherited bool, err error) {
 	}
 }
 
-// belongsInList reports whether a gone file belongs in the list.
+// belongsInList reports whether a gone file belongs in the list. It must be counted. If it comes from an inherited
+// backup, it must also be absent.
 func (j *Judgment) belongsInList(g Gone, inherited bool) bool {
 	if inherited || g.Kind == Absent {
 		return g.Counted && g.Kind == Absent
@@ -372,7 +374,8 @@ func (j *Judgment) recountLoss(ctx context.Context) {
 	}
 }
 
-// otherSources returns the newest complete backup of each other source in all, which is sorted.
+// otherSources returns the newest complete backup of each other source, to which files may have moved. It skips
+// inherited backups. all is sorted, oldest first.
 func (j *Judgment) otherSources(all []Side) (present []Side) {
 	for _, b := range slices.Backward(all) {
 		seen := slices.ContainsFunc(present, func(p Side) bool { return p.Source == b.Source })

@@ -24,6 +24,7 @@ type Selection struct {
 // Skip reports whether a restore must leave out a path of the backup.
 func (s *Selection) Skip(name string, _ bool) bool { return !s.paths[name] }
 
+// add selects a path, which begins with a slash, and the directories above it.
 func (s *Selection) add(name string) {
 	for ; name != "/" && !s.paths[name[1:]]; name = path.Dir(name) {
 		s.paths[name[1:]] = true

@@ -93,7 +93,8 @@ func (w *Watch) node(ctx context.Context, id chunk.ID) ([]byte, error) {
 	return st.NodeData(ctx, id)
 }
 
-// sides returns those of all that are backups of folders among sources. st is their repository.
+// sides returns a Side for each snapshot in all that has saved a folder and belongs to one of sources. It skips imports
+// from other programs. st is the repository of all.
 func (w *Watch) sides(st *store.Store, all []*snapshot.Snapshot, sources []string) (sides []Side) {
 	key := KeyOf(st)
 	for _, s := range all {
@@ -113,7 +114,8 @@ func (w *Watch) here(sources ...string) []Side {
 	return all
 }
 
-// everywhere is like here, for all repositories.
+// everywhere is like here, but adds the backups in the other repositories. It takes these from the cache, and makes no
+// request.
 func (w *Watch) everywhere(ctx context.Context, sources ...string) []Side {
 	all := w.here(sources...)
 	for _, other := range w.others() {

@@ -65,7 +65,8 @@ func (p *pruner) copy(ctx context.Context, going map[pack.Name]bool) error {
 	})
 }
 
-// hold keeps this pass from deleting any pack that contains a chunk, and from naming it in a tombstone.
+// hold protects a needed chunk that has no safe copy. This pass will not delete any pack that contains the chunk, nor
+// name it in a tombstone. The pass is stuck from now on; see [pruner].
 func (p *pruner) hold(id chunk.ID) {
 	p.stuck = true
 	for _, loc := range p.table.All(id) {
@@ -81,7 +82,7 @@ func (p *pruner) needs(id chunk.ID) bool {
 
 // affordable returns as many of the packs in from as there is room to copy, those with the fewest needed bytes first.
 // It sets p.full if some do not fit. The copies of a pass take at most half of the free space, because the originals
-// stay for a day, and backups need space, too.
+// stay for a day, and backups need space, too. Lost packs are left out.
 func (p *pruner) affordable(ctx context.Context, from map[int]bool) (map[int]bool, error) {
 	free, err := p.repo.chunkStore.Backend().Free(ctx)
 	room := (free - p.copied) / 2

@@ -177,7 +177,9 @@ func (p *pruner) repairTorn(ctx context.Context) error {
 	return err
 }
 
-// run has the steps of the proof in FORMAT.md, in their order.
+// run makes one pass, with the steps of the proof in FORMAT.md in their order. It finds the chunks that snapshots need,
+// and copies those that only removed packs contain. Then it deletes what old tombstones name, and merges index objects
+// and tombstones. Last, it removes the packs that waste space, which a later pass deletes.
 func (p *pruner) run(ctx context.Context) error {
 	defer p.close()
 
@@ -236,6 +238,8 @@ func (p *pruner) readTombstones(ctx context.Context) error {
 
 // readSnapshots reads all tombstones again, and then the snapshots. The first list may lack a tombstone that was
 // written during the listing, although it contains a newer tombstone. The second list contains both.
+//
+// It stops the pass if a snapshot is unreadable or missing, or if a newer coffer has written it.
 func (p *pruner) readSnapshots(ctx context.Context) error {
 	listing, err := p.repo.catalog.Listing(ctx)
 	if err != nil {
@@ -278,8 +282,8 @@ func (p *pruner) isDue(n pack.Name) bool {
 	return ok
 }
 
-// markUsed marks the chunks that snapshots need. A directory that is lost or newer stops the pass, because it is
-// unknown which chunks it needs.
+// markUsed marks the chunks that snapshots need, and adds up their size for each pack. If a directory is lost, or only
+// a newer coffer can read it, the pass stops, because it is unknown which chunks the directory needs.
 func (p *pruner) markUsed(ctx context.Context) error {
 	chunkStore := p.repo.chunkStore
 	defer chunkStore.DropSegments()

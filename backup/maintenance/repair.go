@@ -61,7 +61,8 @@ func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairRep
 	return rep, nil
 }
 
-// refuseNewer looks for newer documents and directories, before the other steps change anything.
+// refuseNewer returns [report.ErrVersion] if a newer coffer has written a document or a directory. It runs before the
+// other steps change anything.
 func (m *Maintainer) refuseNewer(ctx context.Context, _ *RepairOptions, _ *RepairReport) error {
 	l, err := m.catalog.Listing(ctx)
 	if err != nil {

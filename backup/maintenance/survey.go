@@ -84,7 +84,8 @@ func (v *survey) build(ctx context.Context) error {
 	return nil
 }
 
-// load lists the packs, and reads the listed index objects into a new table. It stops at a newer index object.
+// load lists the packs, and reads the listed index objects into a new table. It notes a damaged index object in
+// v.indexes, but stops at one that a newer coffer has written.
 func (v *survey) load(ctx context.Context, listed map[pack.Name]upstream.Info) error {
 	chunkStore := v.repo.chunkStore
 	v.table = chunkStore.EmptyTable()

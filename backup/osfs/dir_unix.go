@@ -29,6 +29,7 @@ func openDir(parent handle, name string) (handle, error) {
 
 func closeDir(fd handle) { unix.Close(fd) }
 
+// identify returns the device and the inode of an open directory, by which it is recognised when it is opened again.
 func identify(fd handle) (dev, ino uint64, err error) {
 	var st unix.Stat_t
 	err = unix.Fstat(fd, &st)

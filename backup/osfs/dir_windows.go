@@ -25,6 +25,7 @@ const drives handle = 0
 
 const shareAll = windows.FILE_SHARE_READ | windows.FILE_SHARE_WRITE | windows.FILE_SHARE_DELETE
 
+// openTop opens a directory by its path, and follows links. "/" stands for the list of drives.
 func openTop(path string) (handle, error) {
 	if path == "/" {
 		return drives, nil
@@ -69,6 +70,8 @@ func requireDir(h handle) error {
 
 func closeDir(h handle) { windows.CloseHandle(h) }
 
+// identify returns the volume and the file index of an open directory, by which it is recognised when it is opened
+// again.
 func identify(h handle) (dev, ino uint64, err error) {
 	var e tree.Entry
 	err = fill(&e, h)

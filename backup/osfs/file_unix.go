@@ -16,7 +16,8 @@ import (
 // File is an open regular file.
 type File struct{ fd int }
 
-// InUse reports false, because locks do not prevent reading here.
+// InUse reports whether an error means that another program has locked the file. This is never so on Unix systems,
+// where locks do not prevent reading.
 func InUse(error) bool { return false }
 
 // File opens a file for reading. It does not wait if the file is a FIFO. It does not change the access
@@ -207,5 +208,6 @@ func (f *File) NextData(off int64) int64 {
 	return at
 }
 
-// Sparse does nothing. On Unix systems, ranges that are never written take no space.
+// Sparse prepares a new file for holes on Windows. Unix systems need nothing: ranges that are never written take no
+// space.
 func (f *File) Sparse() {}

@@ -71,10 +71,12 @@ func (f *File) Inode() uint64 {
 // Details does nothing, because Windows has no extended attributes like those of Unix.
 func (f *File) Details(*tree.Entry) error { return nil }
 
-// Holes returns none, so holes are read as zeros.
+// Holes returns the ranges that were never written. On Windows, it does not look for them, so a backup reads them as
+// zeros.
 func (f *File) Holes(int64) ([]tree.Hole, error) { return nil, nil }
 
-// NextData returns off, because Holes does not look for holes on Windows.
+// NextData returns the first offset that may have data, at off or later. On Windows, coffer does not look for holes, so
+// this is always off.
 func (f *File) NextData(off int64) int64 { return off }
 
 // Sparse saves space for ranges that are never written, if the file system supports that.

@@ -4,6 +4,7 @@ package osfs
 
 import "golang.org/x/sys/unix"
 
+// kindOf returns the kind of the file system of an open directory. If it is unknown, the metadata is not trusted.
 func kindOf(fd handle, _ uint64) Kind {
 	var st unix.Statfs_t
 	if unix.Fstatfs(fd, &st) != nil {
@@ -12,5 +13,6 @@ func kindOf(fd handle, _ uint64) Kind {
 	return kindByName(unix.ByteSliceToString(st.Fstypename[:]))
 }
 
-// checkSectors returns nil, because only Linux is known to skip bad sectors.
+// checkSectors looks for bad sectors that the listing of a FAT directory has skipped without an error. Only Linux is
+// known to skip them, so there is nothing to check here.
 func checkSectors(int, []byte) error { return nil }

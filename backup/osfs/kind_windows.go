@@ -6,6 +6,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
+// kindOf returns the kind of the file system of an open directory. If it is a network share or unknown, the metadata is
+// not trusted.
 func kindOf(h handle, _ uint64) Kind {
 	if h == drives {
 		return Local

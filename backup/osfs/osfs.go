@@ -123,7 +123,8 @@ func (d *Dir) ReadSmall(name string, most int) ([]byte, error) {
 // ErrNameTooLong means that the file system cannot have a name of this length.
 const ErrNameTooLong = syscall.ENAMETOOLONG
 
-// MoveAway moves a file to a name that no other program uses. If this name exists, the error is fs.ErrExist.
+// MoveAway renames a file to the name as in the directory to. If that name exists, the error is fs.ErrExist. Unlike
+// [Dir.Move], it checks and renames in two steps, so no other program may use the new name.
 func (d *Dir) MoveAway(name string, to *Dir, as string) error {
 	if err := to.Stat(as, new(tree.Entry)); !errors.Is(err, fs.ErrNotExist) {
 		return cmp.Or(err, fs.ErrExist)

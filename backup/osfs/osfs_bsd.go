@@ -15,25 +15,31 @@ const (
 	errNoXattr   = unix.ENOATTR
 )
 
-// knowsHoles is false, because APFS and ZFS may report a hole where data was written a moment ago (coreutils
-// pull request 68, openzfs issue 15526).
+// knowsHoles reports whether the holes that the file system reports are really empty. It is always false, because APFS
+// and ZFS may report a hole where data was written a moment ago (coreutils pull request 68, openzfs issue 15526).
 func knowsHoles(int) bool { return false }
 
+// startWriteback does nothing here. On Linux, it starts to write the pages of a file that a program has changed in
+// memory (mmap), so that later changes update the time of the file.
 func startWriteback(int, int) {}
 
-// mountRoot returns false. mountPoint compares device numbers, which is enough here.
+// mountRoot finds bind mounts on Linux, which have the device of their parent. Here it returns false, because
+// mountPoint compares device numbers, which is enough.
 func mountRoot(int, string) bool { return false }
 
 // Snapshots reports whether a directory contains only older copies of files. Only Linux knows such directories.
 func Snapshots(string, uint64) bool { return false }
 
+// visibleUser and visibleGroup return the owner as it is. Only the user namespaces of Linux hide owners.
 func visibleUser(id uint32) uint32  { return id }
 func visibleGroup(id uint32) uint32 { return id }
 
-// Extended attributes of symlinks and devices are not saved. Reading them needs a path, and another
-// process could replace the file at this path.
+// xattrsAt returns no extended attributes, so those of symlinks and devices are not saved. Reading them needs a path,
+// and another process could replace the file at this path.
 func xattrsAt(dirfd int, name string) ([]tree.Xattr, error) { return nil, nil }
 
+// setXattrsAt returns an error if e has extended attributes, because those of symlinks and devices are not set on this
+// system; see xattrsAt.
 func setXattrsAt(_ int, _ string, e *tree.Entry) error {
 	if len(e.Xattrs) > 0 {
 		return fmt.Errorf("setting extended attributes: %w", unix.ENOTSUP)
@@ -45,8 +51,10 @@ func chmodAt(dirfd int, name string, mode uint32) error {
 	return unix.Fchmodat(dirfd, name, mode, unix.AT_SYMLINK_NOFOLLOW)
 }
 
+// syncFS flushes all file systems, because this system has no call for a single one.
 func syncFS(int) error { return unix.Sync() }
 
+// setTimes sets the access and the modification time of an open file to t, rounded to microseconds.
 func setTimes(fd int, t unix.Timespec) error {
 	tv := unix.NsecToTimeval(t.Nano())
 	return unix.Futimes(fd, []unix.Timeval{tv, tv})

@@ -2,13 +2,16 @@ package osfs
 
 import "golang.org/x/sys/unix"
 
+// mknodat would make a device or FIFO in an open directory. It fails, because x/sys has no such call for macOS.
 func mknodat(int, string, uint32, uint64) error { return unix.ENOTSUP }
 
+// moveat renames a file, and fails if the new name exists.
 func moveat(from int, name string, to int, as string) error {
 	return unix.RenameatxNp(from, name, to, as, unix.RENAME_EXCL)
 }
 
-// exchangeat trusts only APFS, because a driver that ignores the flag would replace the other file.
+// exchangeat swaps two names in one step. It trusts only APFS, because a driver that ignores the flag would replace the
+// other file.
 func exchangeat(from int, name string, to int, as string) error {
 	var st unix.Statfs_t
 	if unix.Fstatfs(from, &st) != nil || unix.ByteSliceToString(st.Fstypename[:]) != "apfs" {

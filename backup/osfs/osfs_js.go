@@ -6,7 +6,8 @@ import (
 	"coffer/backup/tree"
 )
 
-// A browser has no file system. This file exists so that recover.html can use package backup to read backups.
+// A browser has no file system. This file exists so that recover.html can use package backup to read backups. No
+// directory can be opened, so the other functions here only let the package compile.
 
 type (
 	handle = int

@@ -134,6 +134,7 @@ func visibleUser(id uint32) uint32 {
 	return id
 }
 
+// visibleGroup is like visibleUser, for a group.
 func visibleGroup(id uint32) uint32 {
 	if id == overflowID && hiddenGroups() {
 		return UnknownID
@@ -170,6 +171,7 @@ func procPath(fd int, name string) string {
 	return p
 }
 
+// xattrsAt returns the extended attributes of a name in an open directory. It does not follow a symlink.
 func xattrsAt(dirfd int, name string) ([]tree.Xattr, error) {
 	p := procPath(dirfd, name)
 	return readXattrs(func(b []byte) (int, error) { return unix.Llistxattr(p, b) },
@@ -217,10 +219,12 @@ func mknodat(dirfd int, name string, mode uint32, dev uint64) error {
 	return unix.Mknodat(dirfd, name, mode, int(dev))
 }
 
+// moveat renames a file, and fails if the new name exists.
 func moveat(from int, name string, to int, as string) error {
 	return unix.Renameat2(from, name, to, as, unix.RENAME_NOREPLACE)
 }
 
+// exchangeat swaps two names in one step.
 func exchangeat(from int, name string, to int, as string) error {
 	return unix.Renameat2(from, name, to, as, unix.RENAME_EXCHANGE)
 }
@@ -237,4 +241,5 @@ func setTimes(fd int, t unix.Timespec) error {
 	return nil
 }
 
+// dataless reports whether a file exists only in the cloud. Linux has no flag for this.
 func dataless(*unix.Stat_t) bool { return false }

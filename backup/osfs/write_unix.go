@@ -52,7 +52,8 @@ func (d *Dir) Rename(name string, to *Dir, as string) error {
 	})
 }
 
-// Move moves a name that no other program uses. If the new name exists, the error is fs.ErrExist.
+// Move renames a file to the name as in the directory to, and replaces nothing. If the new name exists, the error is
+// fs.ErrExist. No other program may use the old name.
 //
 // Some file systems cannot rename on this condition. There, Move makes a hard link and removes the old name. Without
 // hard links, it can only check first, so it replaces a file that appears between two system calls.

@@ -126,6 +126,8 @@ func (d *Dir) Remove(name string) error {
 	return nil
 }
 
+// remove opens a name without following it, and marks it for deletion, even if it is read-only. It first tries the call
+// that frees the name at once.
 func (d *Dir) remove(name string) error {
 	return d.with(func(dir handle) error {
 		const access = windows.DELETE | windows.FILE_WRITE_ATTRIBUTES
@@ -153,19 +155,23 @@ func (d *Dir) remove(name string) error {
 	})
 }
 
-// Sync does nothing, because only administrators may flush a volume. [File.Apply] flushes each file.
+// Sync makes the file system durable on Unix systems. On Windows, it does nothing, because only administrators may
+// flush a volume. [File.Apply] flushes each file instead.
 func (d *Dir) Sync() error { return nil }
 
-// Chmod does nothing: a directory has no mode.
+// Chmod sets the mode of the directory on Unix systems. On Windows, a directory has no mode, so it does nothing.
 func (d *Dir) Chmod(uint32) error { return nil }
 
-// Mine returns false. A restore on Windows does not need it, because it cannot mark its directories with a mode.
+// Mine reports whether the directory belongs to this user. A restore asks this only about a directory that it has
+// marked with a mode. Windows has no modes, so the answer is always false.
 func (d *Dir) Mine() bool { return false }
 
-// OwnsNew is true, because a restore sets no owners on Windows.
+// OwnsNew reports whether new files in the directory get this process's user and group, so that a restore need not set
+// them. It is always true, because a restore sets no owners on Windows.
 func (d *Dir) OwnsNew() bool { return true }
 
-// Allow changes nothing and returns 0.
+// Allow makes a read-only directory writable on Unix systems, and returns its old mode. On Windows, the read-only
+// attribute does not prevent changes in a directory. So Allow returns 0, which means that it has changed nothing.
 func (d *Dir) Allow() (was uint32) { return 0 }
 
 // Apply sets the times of a name, and whether it is read-only; "" is the directory itself.

@@ -203,9 +203,9 @@ func (r *restorer) restoreMode(d *outDir) {
 	d.oldMode = 0
 }
 
-// keepExistingAttributes keeps the restore from setting the attributes of d, unless a restore has created d. A new
-// directory has the mode unfinishedDirMode until the restore ends. If this restore is killed, the next one recognises
-// the directory by this mode.
+// keepExistingAttributes lets a directory keep its attributes if it existed before. A directory that a restore has
+// created still gets those of the snapshot. Until then, it has the mode unfinishedDirMode, by which the next restore
+// recognises it if this one is killed.
 func (r *restorer) keepExistingAttributes(d *outDir) {
 	if d.fresh {
 		// Some file systems have no modes.
@@ -319,7 +319,7 @@ func sameTime(set, now tree.Time) bool {
 	return time.Unix(set.Sec, int64(set.Nsec)).Sub(time.Unix(now.Sec, int64(now.Nsec))).Abs() < step
 }
 
-// planSpecial makes a symlink, device or FIFO.
+// planSpecial makes a symlink, device or FIFO at once. If it is another name of an earlier one, it plans a hard link.
 func (r *restorer) planSpecial(d *outDir, e *tree.Entry) {
 	r.others.Add(1)
 	if first := r.linkOf(e); first != nil {

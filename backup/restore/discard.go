@@ -52,7 +52,8 @@ func (r *restorer) discard(d *outDir, e, old *tree.Entry) error {
 	return errors.Join(err, r.keepEdit(d, e, old))
 }
 
-// keepEdit moves the file with the discardName of old to Replaced. e is the restored file.
+// keepEdit saves a file that a program has changed just before discard would have deleted it. It moves the file from
+// the discardName of old to Replaced. e is the restored file.
 func (r *restorer) keepEdit(d *outDir, e, old *tree.Entry) error {
 	aside := discardName(old.Name)
 	if err := r.moveEdit(d, e, old); err != nil {

@@ -44,7 +44,7 @@ func (r *restorer) linkOf(e *tree.Entry) *outFile {
 }
 
 // planLink plans a hard link to f for e, which is another name of the same file. If the destination has a file with the
-// name of e, this file stays until f is complete.
+// name of e, this file stays until f is complete. One of coffer's own files is never replaced.
 func (r *restorer) planLink(f *outFile, d *outDir, e *tree.Entry) {
 	var old tree.Entry
 	if !d.fresh && d.Stat(e.Name, &old) == nil && r.isOwn(&old) {

@@ -176,7 +176,8 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 	return rep, err
 }
 
-// run takes the steps of a restore in their order.
+// run reads the index, and opens the destination. Planning then creates the directories, and writes each full batch of
+// files. After the last batch, run creates the hard links, sets the attributes of the directories, and syncs the disks.
 func (r *restorer) run(ctx context.Context) error {
 	stopProgress := report.Every(r.options.Progress, r.progress)
 	defer stopProgress()
@@ -374,7 +375,8 @@ func (r *restorer) planPath(ctx context.Context, p string) error {
 	return r.planStripped(ctx, &e, rel)
 }
 
-// childWithLogs returns an entry of dir. For a file, the results are those of withLogs.
+// childWithLogs returns the entry with a name in dir. For a file, it also returns its SQLite logs. If the name is that
+// of a log, it returns the database instead, because the two are restored only together.
 func (r *restorer) childWithLogs(ctx context.Context, dir *tree.Entry, name string) (tree.Entry, logs, error) {
 	e, err := r.store.Child(ctx, dir.Subtree, name)
 	if err != nil || e.Type != tree.File {

@@ -162,7 +162,8 @@ func (r *undoRecord) addAttributeChange(path string, old, now *tree.Entry) {
 	r.add(path, step{Was: tree.One(&was), Type: now.Type, Size: now.Size, Time: now.Mtime})
 }
 
-// close ends the record. done means that the restore was not interrupted.
+// close closes the record. done means that the restore was not interrupted. Then close marks the end of the command,
+// unless more restores follow. If any write has failed, it deletes the record and returns the error.
 func (r *undoRecord) close(done bool) error {
 	if r == nil {
 		return nil
@@ -356,7 +357,8 @@ func (u *undoer) undoCreation(d *undoDir, p string, s *step, now *tree.Entry) er
 	case s.Discarded && !u.back[p]:
 		return errors.New("it stays, because the restore did not keep the earlier file")
 	case !s.matches(now) && u.back[p]:
-		// The name was free when the restore planned the file, but not later.
+		// The name was free when the restore planned the file, but another file appeared and was replaced. That file is
+		// back now, and stays.
 		return nil
 	case !s.matches(now):
 		return errChangedSince

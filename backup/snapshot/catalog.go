@@ -72,7 +72,7 @@ func (c *Catalog) Rewind(ctx context.Context, t time.Time) ([]*Snapshot, error) 
 }
 
 // Remembered returns the snapshots that this machine has seen, oldest first. It reads them from the cache and makes no
-// request.
+// request. It leaves out forgotten snapshots, and those whose cached copy is damaged.
 func (c *Catalog) Remembered(ctx context.Context) []*Snapshot {
 	// With a canceled context, an object outside the cache is not fetched.
 	ctx, cancel := context.WithCancel(ctx)

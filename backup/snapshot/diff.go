@@ -160,7 +160,8 @@ func sameContent(a, b *tree.Entry) bool {
 	return a.Size == b.Size && slices.Equal(a.Content, b.Content) && slices.Equal(a.Holes, b.Holes)
 }
 
-// sameMetadata compares the attributes that matter to people.
+// sameMetadata reports whether two entries have the same attributes, such as mode, owner, modification time and
+// extended attributes. A new inode or change time alone is no difference.
 func sameMetadata(a, b *tree.Entry) bool {
 	// Each change of the attributes sets Ctime, so the same file with the same Ctime has the same attributes. A zero
 	// Ctime is unknown, and proves nothing.

@@ -168,8 +168,8 @@ func (c *Child) Stored() int64 {
 	return n
 }
 
-// ContentID returns a text that is equal for files with the same chunks and holes. Equal files in two repositories have
-// different chunks. The text is empty if c is not a file, or if the backup could not read it.
+// ContentID returns a text that is equal for files with the same chunks and holes. With another backup key, an equal
+// file has other chunks. The text is empty if c is not a file, or if the backup could not read it.
 func (c *Child) ContentID() string {
 	if c.raw.Type != tree.File || c.Missing {
 		return ""

@@ -86,7 +86,8 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 	return p, p.chooseHistory(ctx)
 }
 
-// readAll reads the tombstones first, because they decide which snapshots and packs count.
+// readAll reads the tombstones, the snapshots and the index, and adds the lost packs to p.LostPacks. The tombstones
+// come first, because they decide which snapshots and packs count.
 func (p *Publisher) readAll(ctx context.Context) (*Listing, error) {
 	c := p.catalog
 	l, err := c.Listing(ctx)
@@ -137,7 +138,7 @@ func (p *Publisher) Save(ctx context.Context, s *Snapshot) error {
 	return nil
 }
 
-// Saved reports whether s still exists with all its data.
+// Saved reports whether s still exists with all its data. If an error prevents the check, it returns false.
 func (p *Publisher) Saved(ctx context.Context, s *Snapshot) bool {
 	whole, _, err := p.confirm(ctx, s)
 	return err == nil && whole

@@ -15,9 +15,9 @@ import (
 	"coffer/backup/tree"
 )
 
-// Search compares each snapshot with the previous one. It calls fn for each file or directory that was added, removed
-// or changed, if match accepts the name. The snapshots must be of one source, oldest first. Each directory is read
-// once, however many snapshots contain it.
+// Search compares each snapshot with the previous one. It calls fn for each file or directory that was added or
+// removed, or has a new type or content, if match accepts the name. All entries of the first snapshot count as added.
+// The snapshots must be of one source, oldest first. Each directory is read once, however many snapshots contain it.
 func (r *Browser) Search(
 	ctx context.Context, snapshots []*Snapshot, match func(name string) bool, fn func(*Snapshot, Change),
 ) error {
@@ -167,7 +167,8 @@ func (x *searcher) unread(nodes []chunk.ID) []chunk.ID {
 	})
 }
 
-// compare calls fn for each matching entry that differs between two states of a directory.
+// compare calls fn for each matching entry that differs between two states of a directory, at any depth. It ignores
+// changes of metadata.
 func (x *searcher) compare(before, after *foundDir, path string, fn func(Change)) {
 	if before == after {
 		return

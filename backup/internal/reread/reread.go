@@ -43,7 +43,8 @@ type Round struct {
 	Length   time.Duration `json:"length"`   // the longest time for a round, if scans stay as frequent as they are
 }
 
-// advance moves the position for a scan that begins now, and returns the share of the files that it has passed.
+// advance moves the position on the circle for a scan that begins now, and updates Length. It returns the share of the
+// circle that it has passed, from 0 to 1. The scan reads the files in this part again.
 func (r *Round) advance(now time.Time) (share float64) {
 	period := Year
 	if r.Weak {
@@ -71,7 +72,9 @@ func (r *Round) advance(now time.Time) (share float64) {
 	return share
 }
 
-// postpone gives up the time since the last scan. Otherwise, each interruption would make the next attempt larger.
+// postpone replaces advance in a scan that pauses the rounds. The position stays, and the round gets longer by the time
+// since the last scan. Later scans do not make up for this time, because each interruption would then make the next
+// attempt larger.
 func (r *Round) postpone(now time.Time) {
 	if !r.Scanned.IsZero() {
 		r.Length += max(now.Sub(r.Scanned), 0)
@@ -93,8 +96,8 @@ type State struct {
 	Stops int `json:"stops,omitempty"`
 }
 
-// pausesRounds reports whether the next scan leaves the rounds alone, so that rereading cannot keep a backup from
-// finishing.
+// pausesRounds reports whether so many scans in a row did not finish that the rounds choose no file in the next scan.
+// So rereading cannot keep a backup from finishing.
 func (s *State) pausesRounds() bool { return s.Stops >= maxStops }
 
 // States returns the states in the folder of a source, by their repository. After an error, it returns the others.
@@ -218,7 +221,9 @@ func (v *Volume) Count(size int64) {
 	}
 }
 
-// Due reports whether the scan must read an unchanged file. id determines its place in the round.
+// Due reports whether the scan must read an unchanged file. It must if the options ask for all files, if the file has a
+// known difference that this repository may lack, or if the round passes it now. The id determines its place in the
+// round.
 func (v *Volume) Due(path, id string) bool {
 	if v == nil {
 		return false

@@ -127,6 +127,9 @@ func (r *run) noteChanges() {
 
 // checkpoint publishes what the run has stored so far, with the current state of the paths that changed since the run
 // began. It knows at most maxChanged of them.
+//
+// It first stores a draft of the tree, and scans the changed paths on top of it. Both steps run without the lock of
+// r.changes. Then it takes the lock, scans the paths that saveChanged has saved meanwhile, and publishes the result.
 func (r *run) checkpoint() error {
 	changes := &r.changes
 	changes.Lock()
@@ -197,8 +200,9 @@ func (r *run) saveChanged() error {
 // smallFileBytes is how much a slow line sends in about a minute.
 const smallFileBytes = 8 << 20
 
-// smallFiles returns changed files that are small, such as letters. It returns the smallest files first, and only as
-// many as a slow line can send in a minute. The next full checkpoint saves large files and directories.
+// smallFiles takes small changed files, such as letters, out of c.waiting. It returns the smallest files first, and
+// only as many as a slow line can send in a minute. It drops large files and directories from c.waiting, because the
+// next full checkpoint saves them. The caller holds the lock.
 func (c *changes) smallFiles(ctx context.Context) (paths []string) {
 	sizes := make(map[string]int64, len(c.waiting))
 	for p := range c.waiting {

@@ -41,7 +41,9 @@ func (r *run) complete(d *dirNode) error {
 	return d.parent.done(d.slot)
 }
 
-// encode stores the entries of a directory and sets the fields of self that depend on them.
+// encode stores the entries of a directory, with the logs of its databases, and sets Subtree, Size and Count of self.
+// It reports and leaves out entries that the format cannot store. If the directory has changed, it calls
+// Options.Differs.
 func (r *run) encode(d *dirNode, self *tree.Entry, entries []tree.Entry) (err error) {
 	entries = d.withLogs(entries)
 	r.noteACLOwners(entries)

@@ -43,7 +43,7 @@ func (r *run) keepContent(e, old *tree.Entry) {
 	e.Flags |= tree.Changed
 }
 
-// unmounted reports whether e was a mount point and is not one any more.
+// unmounted reports whether e is no mount point any more, although old is one whose files must stay in the backup.
 func (s *scanner) unmounted(e, old *tree.Entry) bool {
 	return s.isKeptMount(old) && e.Flags&tree.Mounted == 0
 }
@@ -75,7 +75,8 @@ func (s *scanner) withMountPoints(n *dirNode, names []string) []string {
 	return names
 }
 
-// vanished handles a name that does not exist any more. This is an error only for a mount point with content.
+// vanished handles a name that does not exist any more. Usually, it was deleted, and the snapshot lacks it. But a mount
+// point with content stays as in the last backup, and is reported as failed, unless the options let it go.
 func (s *scanner) vanished(n *dirNode, slot int, name string, old *tree.Entry) error {
 	if !s.isKeptMount(old) || old.Count == 0 {
 		return nil
@@ -103,7 +104,7 @@ func deviceAfterOpen(n *dirNode, dir tree.SourceDir, e *tree.Entry, dev uint64) 
 	return disk.Device()
 }
 
-// checkMounted returns an error for a path that was a mount point and is not one any more.
+// checkMounted returns an error if the source was a mount point and is not one any more, unless AllowUnmounted is set.
 func (s *scanner) checkMounted(root *dirNode, prev *tree.Entry) error {
 	wasMounted := prev != nil && prev.Flags&tree.Mounted != 0
 	isMounted := root.self().Flags&tree.Mounted != 0
@@ -170,7 +171,8 @@ func (d noDir) File(string) (tree.SourceFile, error) { return nil, d.err }
 func (d noDir) Close() error { return nil }
 
 // withPreviousNames adds the names in the previous snapshot to names, because the directory is not mounted or cannot be
-// read completely. err says why it could not be listed, or is nil.
+// read completely. err says why it could not be listed, or is nil. It also reports the directory as failed and flags
+// its entry, unless it is marked as unreadable already.
 func (s *scanner) withPreviousNames(n *dirNode, prev *tree.Entry, names []string, err error) []string {
 	self := n.self()
 	if !n.unreadable {
@@ -193,7 +195,8 @@ func (s *scanner) withPreviousNames(n *dirNode, prev *tree.Entry, names []string
 	return slices.Compact(names)
 }
 
-// keep takes an entry from the previous snapshot, because the name could not be examined. err says why.
+// keep copies old, the entry in the previous snapshot, because the name could not be examined. err says why. The name
+// stays out of the snapshot if old is nil, or if a pattern excludes it.
 func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err error) error {
 	child := n.child(slot, name)
 

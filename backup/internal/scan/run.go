@@ -226,7 +226,8 @@ func newRun(o *Options) *run {
 	}
 	r.findShares()
 
-	// After an error, the inode is 0, and excludes nothing.
+	// Describe the cache folder, so that the scan can recognise it by its inode. After an error, the inode is 0, and
+	// excludes nothing.
 	if o.ExcludeDir != "" {
 		if d, err := osfs.Open(o.ExcludeDir); err == nil {
 			_ = d.Stat("", &r.cacheDir)
@@ -236,7 +237,9 @@ func newRun(o *Options) *run {
 	return r
 }
 
-// walkAndStore walks, reads and stores everything. It returns the top directory.
+// walkAndStore starts the readers and the checkpoints, and walks the source in this goroutine. Then it waits for the
+// readers, stops the checkpoints, and waits until all data is durable. It returns the top directory. Each part passes
+// its error to r.writer.Fail, which cancels the other parts.
 func (r *run) walkAndStore() (*dirNode, error) {
 	tasks := make(chan task, 256)
 	var readers sync.WaitGroup

@@ -98,8 +98,9 @@ type lateCall struct {
 	returned chan struct{}
 }
 
-// watch calls fn, which asks the source for a path. If fn takes too long, the run ends. watch has no time limit for
-// sources other than the file system, because they limit the time of each request.
+// watch calls fn, which asks the source for a path. If fn takes too long, watch calls path to learn which one, and
+// tells [run.wait], which abandons the run. watch itself always waits for fn. It has no time limit for sources other
+// than the file system, because they limit the time of each request.
 func (r *run) watch(path func() string, fn func()) {
 	if r.options.Files != nil {
 		fn()

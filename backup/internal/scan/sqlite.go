@@ -50,7 +50,8 @@ func (n *dirNode) statFile(name string) (e tree.Entry, err error) {
 	return e, err
 }
 
-// head returns the first 32 bytes of a regular file. In X-wal, they change whenever SQLite begins to overwrite it.
+// head returns the first 32 bytes of a regular file. In X-wal, they change whenever SQLite begins to overwrite it. The
+// result is nil if there is no such file, or if it is empty or exists only in the cloud.
 func (n *dirNode) head(name string) ([]byte, error) {
 	if e, err := n.statFile(name); err != nil || e.Size == 0 || e.InCloud {
 		return nil, err
@@ -75,7 +76,8 @@ func (n *dirNode) isLog(e *tree.Entry) bool {
 	return recognised
 }
 
-// withLogs adds the logs of the databases to the entries of a directory.
+// withLogs returns the entries of a directory with the logs in n.logs, sorted by name. These logs replace any that
+// entries already has. A database without saved content gets no logs.
 func (n *dirNode) withLogs(entries []tree.Entry) []tree.Entry {
 	entries = slices.DeleteFunc(entries, func(e tree.Entry) bool { return n.isLog(&e) })
 
@@ -153,8 +155,9 @@ func (n *dirNode) possibleDatabases(names []string) map[string]bool {
 	return lostLog
 }
 
-// countsAsDatabase decides about one of the possibleDatabases. A file that cannot be read counts if it has lost a log,
-// so that its saved version keeps this log.
+// countsAsDatabase reports whether one of the possibleDatabases is a database. The last backup decides for a name that
+// the scan does not visit. Otherwise, the first bytes of the file and its logs decide. If they cannot be read, the file
+// counts if it has lost a log, so that its saved version keeps this log.
 func (n *dirNode) countsAsDatabase(name string, lostLog bool) bool {
 	if !n.touches(name) {
 		return mayBeDatabase(n.previous, name)

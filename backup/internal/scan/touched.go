@@ -17,7 +17,8 @@ import (
 // everything below it.
 type branch struct{ children map[string]*branch }
 
-// touched returns a branch with those paths that are below top, or nil if top is one of the paths.
+// touched returns the tree of paths that a partial scan of top visits, or nil if it must visit everything. It ignores
+// paths outside top. It adds the paths that would form an SQLite database with one of the paths.
 func touched(top string, paths []string) *branch {
 	var below []string
 	for _, p := range paths {
@@ -123,8 +124,9 @@ type Difference struct {
 
 const maxDifferent = 10_000
 
-// Since compares the result with the earlier tree old. With count, it also reads the directories that only one of
-// them has. Call it before Commit or Abort.
+// Since compares the result with the earlier tree old. With count, it also computes Totals and Linked, for which it
+// reads the directories that only one tree has. read returns the nodes that the caches lack. Call Since before Commit
+// or Abort.
 func (r *Result) Since(old *tree.Entry, count bool, read func(chunk.ID) ([]byte, error)) (Difference, error) {
 	c := &comparison{result: r, read: read, counts: count}
 	err := c.dirs(r.run.options.Path, old.Subtree, r.Root.Subtree)

@@ -21,13 +21,15 @@ type diskDir interface {
 	Device() uint64
 }
 
+// diskOf returns the directory of the file system behind dir. ok is false for other sources, such as a bucket.
 func diskOf(dir tree.SourceDir) (disk diskDir, ok bool) {
 	watched, _ := dir.(watchedDir)
 	disk, ok = watched.source.(diskDir)
 	return disk, ok
 }
 
-// volumeOf describes the file system whose highest directory in the source is dir.
+// volumeOf describes the file system whose highest directory in the source is dir. It also begins the part of the
+// rereading that belongs to this file system.
 func (s *scanner) volumeOf(path string, dir tree.SourceDir) (v volume) {
 	if disk, ok := diskOf(dir); ok {
 		v.kind = disk.Kind()
@@ -57,7 +59,8 @@ func (n *dirNode) dueForReread(e *tree.Entry) bool {
 	return n.volume.round.Due(tree.Join(n.path, e.Name), id)
 }
 
-// compareReread compares a complete file with the last backup, if it was read although it looked unchanged.
+// compareReread compares a complete file with the last backup, if it was read although it looked unchanged. An equal
+// file counts as unchanged again. A different content is reported, and recorded for the backups to other targets.
 func (r *run) compareReread(t task) {
 	if !t.reread {
 		return

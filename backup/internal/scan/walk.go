@@ -291,8 +291,8 @@ func (s *scanner) scanEntries(n *dirNode) error {
 	return nil
 }
 
-// names returns the names to visit. ZFS's directory of snapshots has none, and a cache has only its tag. For a target,
-// the error is errTarget.
+// names returns the names to visit, including former mount points that have vanished. ZFS's directory of snapshots has
+// none, and an excluded cache has only its tag. For a target, the error is errTarget.
 func (s *scanner) names(n *dirNode) ([]string, error) {
 	names, err := n.dir.Names()
 	if err != nil || n.only != "" {
@@ -569,7 +569,7 @@ func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *
 	return s.enter(n, child, dir, old)
 }
 
-// enter scans child, a directory in n.
+// enter scans child, a directory in n that is open as dir. n stays incomplete until child is complete.
 func (s *scanner) enter(n, child *dirNode, dir tree.SourceDir, old *tree.Entry) error {
 	child.dir = dir
 	n.busy[child.slot] = true
@@ -691,7 +691,8 @@ func (r *run) clearRacyCtime(e *tree.Entry, began time.Time) {
 	}
 }
 
-// racyFor returns for how long after now a write to a file might not change its times.
+// racyFor returns for how long after now a write to a file might not change its times. The result is 0 or negative if
+// each write would change them.
 func racyFor(e *tree.Entry, now time.Time) time.Duration {
 	// A time without nanoseconds suggests that the file system stores only whole seconds.
 	coarse := racy

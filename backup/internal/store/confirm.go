@@ -56,8 +56,8 @@ func (s *Store) MarkLost(name pack.Name) {
 	}
 }
 
-// AddUnindexed adds a pack that no index object describes, so that its chunks can be read. If a writer needs one of
-// these chunks, it stores the chunk again.
+// AddUnindexed adds a pack that no index object describes, so that its chunks can be read. The pack gets the state
+// Lost, so a writer does not rely on it, and stores these chunks again.
 func (s *Store) AddUnindexed(manifest *pack.Manifest) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

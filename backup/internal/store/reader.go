@@ -419,7 +419,8 @@ func (s *Store) chunkAt(ctx context.Context, loc Location, id chunk.ID, ahead bo
 }
 
 // Missing returns the error for a chunk that is not in the index. The error names the index objects that could not be
-// read, because one of them may describe the chunk. If one of them is newer, the chunk does not count as lost.
+// read, because one of them may describe the chunk. If a newer coffer has written one of them, the error is ErrVersion,
+// and the chunk does not count as lost.
 func (s *Store) Missing(id chunk.ID) error {
 	if err := s.NewerIndex(); err != nil {
 		return err

@@ -87,6 +87,9 @@ const packAttempts = 3
 // ReadPack reads chunks of a pack, usually with one request. wants are sorted by segment. It calls fn with the number
 // of each want, and with its verified data or the reason why no pack has it. The data is valid until fn returns. An
 // error of fn stops ReadPack.
+//
+// If the connection breaks, a new request continues at the next want. If a segment is damaged, ReadPack gets its chunks
+// from other packs, and continues after it.
 func (r *SegmentReader) ReadPack(
 	ctx context.Context, s *Store, p table.Info, wants []Want, fn func(int, []byte, error) error,
 ) error {

@@ -202,7 +202,8 @@ func (s *Store) Cutter() *chunk.Cutter { return s.cutter.Clone() }
 // Hasher returns a hasher for the calling goroutine.
 func (s *Store) Hasher() *chunk.Hasher { return chunk.NewHasher(s.secret) }
 
-// Small reports whether content of this size, with this number of chunks, fills less than a quarter of a pack.
+// Small reports whether content of this size, with this number of chunks, fills less than a quarter of a pack. A prune
+// merges such packs.
 func (s *Store) Small(size int64, chunks int) bool {
 	return size < int64(s.format.PackSize/4) && chunks < packChunks/4
 }

@@ -93,8 +93,9 @@ func (s *Store) RepairTorn(ctx context.Context) (written bool, err error) {
 	return s.repairTorn(ctx, func(string, pack.Name) bool { return false })
 }
 
-// RepairForBackup is like [Store.RepairTorn], but goes on if a damaged disk cannot replace a document. It fails only
-// for a cached index object, because the backup would build on it. A tombstone only makes a writer store more.
+// RepairForBackup is like [Store.RepairTorn], but goes on if a damaged disk cannot replace a document. Only a cached
+// index object must be replaced, because the backup would rely on packs that no intact index object at the target
+// describes.
 func (s *Store) RepairForBackup(ctx context.Context) (written bool, err error) {
 	mayStayTorn := func(object string, n pack.Name) bool {
 		isIndex := object == IndexDir+n.String()
