@@ -27,8 +27,8 @@ func UseAccessKeys(ctx context.Context, file string, t *config.Target, access, s
 	return SaveAccessKeys(file, t, access, secret)
 }
 
-// SaveAccessKeys writes the access key of a bucket to files next to the settings in file. The service needs the files,
-// because it does not see the environment variables of a terminal.
+// SaveAccessKeys writes the access key of a bucket to files next to the settings in file, and stores their paths in t.
+// The service needs the files, because it does not see the environment variables of a terminal.
 func SaveAccessKeys(file string, t *config.Target, access, secret string) error {
 	// The files are named after the address, because the name of t may still change, and another target may have it.
 	at, _ := t.Location()

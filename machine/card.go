@@ -15,17 +15,19 @@ import (
 	"coffer/vault/client"
 )
 
-// VaultClient returns the access to the vault.
+// VaultClient returns a client for the vault that protects the key of this machine with a password.
 func (m *Machine) VaultClient() *client.Client {
 	return keyring.Vault(m.Settings.StateDir, m.Ring.State().Own...)
 }
 
-// KeepCard stores the card on each connected disk, unless the settings forbid it. It also calls [Machine.KeepMetadata].
+// KeepCard stores the card on each connected disk, unless the settings forbid it. Then a disk and the password are
+// enough for a recovery. It also calls [Machine.KeepMetadata].
 func (m *Machine) KeepCard(ctx context.Context, card client.Card) error {
 	return m.RefreshCard(ctx, card, 0)
 }
 
-// RefreshCard is like [Machine.KeepCard], but does not wake a disk that had the card less than trust ago.
+// RefreshCard is like [Machine.KeepCard], but skips each disk on which this machine has seen the card within the
+// duration trust. So a sleeping disk is not woken each time.
 func (m *Machine) RefreshCard(ctx context.Context, card client.Card, trust time.Duration) (failed error) {
 	for _, t := range m.Targets() {
 		if err := saveCard(ctx, t, card, trust); err != nil && !errors.Is(err, upstream.ErrUnavailable) {
@@ -38,8 +40,8 @@ func (m *Machine) RefreshCard(ctx context.Context, card client.Card, trust time.
 // cardSum returns the checksum by which [State.Card] identifies a card.
 func cardSum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }
 
-// saveCard stores the card at t, unless t has a URL or the settings forbid it. It does not access a disk that had this
-// card less than trust ago.
+// saveCard stores the card at t if t is a disk or a folder, unless the settings forbid it. It does not access a disk on
+// which this machine has seen the card within the duration trust.
 func saveCard(ctx context.Context, t *Target, card client.Card, trust time.Duration) error {
 	state := t.State()
 	forbidden := t.URL != "" || t.Machine.Settings.Vault.CardApart
@@ -61,7 +63,8 @@ func saveCard(ctx context.Context, t *Target, card client.Card, trust time.Durat
 	})
 }
 
-// OldCards returns a warning for each disk that has another card than this one.
+// OldCards returns a warning for each disk on which this machine has last stored another card than this one. It sends
+// no request, and returns nothing if the settings forbid cards on disks.
 func (m *Machine) OldCards(card client.Card) []Finding {
 	var f Findings
 	for _, t := range m.Targets() {

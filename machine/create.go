@@ -26,8 +26,9 @@ var (
 	ErrOthersBackups = errors.New("there are backups that another key opens")
 )
 
-// Create creates the folder or bucket, and returns the id of the target. If there are backups that one of the keys
-// opens, it keeps them.
+// Create creates the folder or bucket if necessary, and returns the id of the target. It also saves the id in the state
+// folder. Existing backups stay. The error is [ErrOthersBackups] if none of the keys opens them, and [ErrCopy] if
+// another target has the same id.
 func (t *Target) Create(ctx context.Context, keys ...seal.Key) (id seal.ID, err error) {
 	if err := RefuseCloudFolder(t.Target); err != nil {
 		return id, err
@@ -104,7 +105,7 @@ func (m *Machine) AddTarget(ctx context.Context, c config.Target) error {
 	return config.Add(m.File, &config.User{Targets: []config.Target{c}})
 }
 
-// checkNoOverlap returns an error if c is inside an existing target, or contains one.
+// checkNoOverlap returns an error if c has the address of an existing target, is inside its folder, or contains it.
 func (m *Machine) checkNoOverlap(c *config.Target) error {
 	dir := c.Dir()
 	for _, t := range m.targets {

@@ -71,8 +71,11 @@ type Endpoint struct {
 	file string // of the known claim; "" until this process has made a claim
 }
 
-// Endpoint returns a claim with a new ID, without sending a request. Of all processes with the same lockScope, only
-// one may be able to run at a time. So a process need not wait for an earlier one of its scope.
+// Endpoint returns the handle with which this process claims the S3 objects at the target. It sends no request:
+// [Endpoint.Epoch] makes the claim.
+//
+// lockScope names a lock that lets only one process run at a time. If the previous claim has the same scope, its
+// process has stopped, so the takeover need not wait. An empty lockScope matches no other process.
 func (t *Target) Endpoint(lockScope string) *Endpoint {
 	return &Endpoint{target: t, id: rand.Text(), lockScope: cmp.Or(lockScope, rand.Text()),
 		busy: semaphore.NewWeighted(1)}
@@ -105,8 +108,9 @@ func (e *Endpoint) readClaims(ctx context.Context) (*claims, error) {
 	return e.target.readClaimsOf(ctx, keys)
 }
 
-// Epoch returns the number of the epoch in which only this process writes S3 objects. An epoch is the time of one
-// claim. This machine has made all claims from the number first on, so nobody else has written objects since.
+// Epoch makes sure that only this process may write S3 objects, and returns the number of its epoch. An epoch is the
+// time of one claim. This machine has made all claims from the number first on, so nobody else has written objects
+// since.
 //
 // The first call takes over the target, also from a clone of this machine. It waits if the clone may still write. The
 // error is [ErrOtherEndpoint] if the target belongs to another machine, or if a clone has taken it over since. It is
@@ -269,8 +273,8 @@ func (t *Target) readClaimsOf(ctx context.Context, keys *seal.Keys) (*claims, er
 	return c, c.saveKnown()
 }
 
-// get reads the claim at the target into c.stored, and sets c.unchanged. A claim that is missing, damaged or forged is
-// no error, and leaves c.stored zero.
+// get reads the claim at the target into c.stored, and sets c.ifUnchanged. A claim that is missing, damaged or forged
+// is no error, and leaves c.stored zero.
 func (c *claims) get(ctx context.Context) error {
 	body, info, err := c.target.backend.Get(ctx, c.name, 0, 4096)
 	c.ifUnchanged.IfAbsent = errors.Is(err, upstream.ErrNotExist)
@@ -297,8 +301,8 @@ func (c *claims) get(ctx context.Context) error {
 	return json.Unmarshal(plain, &c.stored)
 }
 
-// take makes next the newest claim. Its number is at least that of next. take saves it here first, so that this machine
-// knows its own claim after a crash.
+// take makes next the newest claim, with a number above the known one and at least next.Number. It saves the claim in
+// the state folder before it writes to the target, so that this machine knows its own claim after a crash.
 func (c *claims) take(ctx context.Context, next claim) error {
 	k := &c.known
 	next.Format = claimFormat

@@ -20,8 +20,8 @@ import (
 	"coffer/keyring"
 )
 
-// HeirsDisks returns the disks that are plugged in and that every computer can read. If there is none, the error says
-// why.
+// HeirsDisks returns the disks that the heirs could use: they are plugged in, and every computer can read them. The
+// error says why if there is none, or if this installation lacks the restore programs for them.
 func (m *Machine) HeirsDisks() (all []*Target, err error) {
 	// This error remains if no target is a disk or a folder.
 	err = errhint.With(errors.New("the sheets need a disk. Your backups are only in a bucket or on a server"),
@@ -51,8 +51,8 @@ func (m *Machine) HeirsDisks() (all []*Target, err error) {
 }
 
 // SetHeirs saves the names of the heirs, and makes this machine's targets accept only the sheets of way.Kit. A kit is
-// the file with which two sheets open the key. Without a kit, the targets accept no sheets. Targets that do not answer
-// follow with their next backup.
+// the file with which two sheets open the key. With a kit, SetHeirs also copies the restore programs to the disks.
+// Without one, the targets accept no sheets. Targets that do not answer follow with their next backup.
 func (m *Machine) SetHeirs(ctx context.Context, heirs config.Heirs, way keyring.Method) error {
 	if err := config.Edit(m.File, func(u *config.User) { u.Heirs = heirs }); err != nil {
 		return err
@@ -71,7 +71,8 @@ func (m *Machine) SetHeirs(ctx context.Context, heirs config.Heirs, way keyring.
 // OutdatedSheets is the check of a finding about a target that lacks the last change of the sheets.
 const OutdatedSheets = "outdated sheets"
 
-// HeirsFindings says which targets accept the sheets. It sends no request.
+// HeirsFindings says which targets accept the heirs' sheets, and which lack their last change. It also warns if the
+// heirs have fewer than two disks. It sends no request.
 func (m *Machine) HeirsFindings() []Finding {
 	f := Findings{}
 	p := m.Ring.Profile()

@@ -41,7 +41,8 @@ func (t *Target) holdForCommand() {
 	}
 }
 
-// Held reports whether anybody holds the disk of the target, and when [Target.Hold] was last called for it.
+// Held reports whether any process uses the disk of the target through [Target.Hold], so that it is not safe to remove.
+// last is the time of the last call of Hold.
 func (t *Target) Held() (held bool, last time.Time) {
 	asking.Lock()
 	defer asking.Unlock()

@@ -19,7 +19,9 @@ import (
 // the new one has every folder. Then they go only to the new one, and never to the old one again: otherwise, a thief
 // who deletes new backups could read the next ones.
 
-// EnterKey adds a key that the user has entered, as [keyring.Ring.Enter] says. It returns the profile of the key.
+// EnterKey adds a key that the user has entered to the ring, together with the older keys that it opens at the targets.
+// [keyring.Ring.Enter] decides whether it becomes the newest key. EnterKey returns the profile of the key, or an error
+// if the key opens no target.
 func (m *Machine) EnterKey(ctx context.Context, key seal.Key) (p keyring.Profile, err error) {
 	// Collect the keys that key leads to at all targets. The first target that opens gives the profile. The errors
 	// count only if no target opens.
@@ -72,8 +74,9 @@ func (t *Target) newestRepository() seal.ID {
 	return t.Machine.Ring.Key().Repository(t.State().ID).RepositoryID()
 }
 
-// chooseKey moves the backups to the newest key that has all folders. It deletes the unfinished backups of a key that
-// this machine has given up, because the repository in use has the same files.
+// chooseKey moves the backups to the newest key that has all folders, and records this in [State.Using]. It also
+// records whether the newest key has room. It deletes the unfinished backups of a key that this machine has given up,
+// because the repository in use has the same files. newest is the repository of the newest key.
 func (t *Target) chooseKey(ctx context.Context, newest seal.ID) error {
 	before := t.State().Using
 	if before == newest {
@@ -182,14 +185,16 @@ func (t *Target) HasNewestKey() bool {
 	return using == t.newestRepository() || hasOnlyOneKey
 }
 
-// NeedsNewBackups reports whether the target also needs [Target.BackupWithNewKey].
+// NeedsNewBackups reports whether the target still uses an older key, and has room for the newest one. Each folder then
+// also needs [Target.BackupWithNewKey].
 func (t *Target) NeedsNewBackups() bool {
 	s := t.State()
 	return !t.HasNewestKey() && s.Using != none && !s.NoRoom
 }
 
-// ResolveEndpointKeys returns the keys of the S3 endpoint. It keeps the key with which it began, until its objects are
-// moved. Only the first call asks the target.
+// ResolveEndpointKeys returns the keys that encrypt the objects of the S3 endpoint at the target. The endpoint keeps
+// the key with which it began, until its objects are moved. A new endpoint gets the newest key. Only the first call
+// asks the target, because the state records the answer.
 func (t *Target) ResolveEndpointKeys(ctx context.Context) (*seal.Keys, error) {
 	id, err := t.id(ctx)
 	if err != nil {
@@ -220,8 +225,9 @@ func (t *Target) HadEndpoint(ctx context.Context) (bool, error) {
 	return claimed != none, err
 }
 
-// claimedRepository returns the repository with the S3 objects at the target with this id, or none. It is that of the
-// newest key with a claim, unless the objects were only being copied there. Without such a claim, the files decide.
+// claimedRepository returns the repository with the S3 objects at the target with this id, or none. It takes the newest
+// key that has a claim, but skips claims that mark an unfinished copy. If there is none, it takes the newest key that
+// has objects but no claim.
 func (t *Target) claimedRepository(ctx context.Context, id seal.ID) (seal.ID, error) {
 	var unclaimed []seal.ID
 	for _, key := range t.Machine.Ring.State().Own {
@@ -290,7 +296,8 @@ func (t *Target) NewestFolder(ctx context.Context) (upstream.Backend, error) {
 	return keyring.Repository(t.backend, t.newestRepository()), err
 }
 
-// AddMethod adds a method to open the backups, such as a password, to the public description of each connected target.
+// AddMethod records a method to open the backups, such as a password, on this machine and in the public description of
+// each target. A target that does not answer is no error, because its next backup updates it.
 func (m *Machine) AddMethod(ctx context.Context, method keyring.Method) error {
 	err := m.Ring.Add(method)
 	for _, t := range m.targets {
@@ -301,7 +308,8 @@ func (m *Machine) AddMethod(ctx context.Context, method keyring.Method) error {
 	return err
 }
 
-// Sheets returns a value that changes whenever the sheets for heirs do.
+// Sheets returns a value that changes whenever the sheets for heirs or the key do. A comparison with a stored value
+// shows whether a target or a record belongs to the present sheets.
 func Sheets(p keyring.Profile) string {
 	return fmt.Sprint(p.Created.Unix(), p.Heirs().Since.Unix())
 }

@@ -38,8 +38,8 @@ func (m *Machine) lossOptions(f config.Folder, repo *Repository, accept bool) lo
 	}
 }
 
-// eachFile calls visit for the files of all folders, from several goroutines, so that a share that hangs hides no other
-// folder.
+// eachFile calls visit for the files of all folders on disks. With it, a backup tells lost files from files that have
+// moved to another folder. Each folder has its own goroutine, so that a share that hangs hides no other folder.
 func (m *Machine) eachFile(ctx context.Context, visit func(*tree.Entry)) {
 	var all sync.WaitGroup
 	for _, f := range m.Settings.Folders {
@@ -107,8 +107,8 @@ func (m *Machine) Losses(ctx context.Context) (open []loss.Notice) {
 	return open
 }
 
-// Pins returns what [keep] must spare: the pins of this machine at all targets, also at those that are offline, and the
-// backups with the files that have gone recently. It makes no request.
+// Pins returns the pins that protect backups from the rules in [keep]. These are the pins of this machine at all
+// targets, also at offline ones, and pins for the backups with files that have gone recently. It makes no request.
 func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {
 	pins := snapshot.Pins(m.remembered(ctx))
 	history := m.history()
@@ -118,8 +118,9 @@ func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {
 	return pins
 }
 
-// Pinned returns those of backups that the pin of a snapshot keeps now. backups are those of one machine at one target,
-// oldest first. If that is another machine, its own pins count, too.
+// Pinned returns the backups that must stay now, because a snapshot has pinned them after a loss. backups belong to one
+// machine at one target, oldest first. The pins of this machine count, and so do those in backups, which may be from
+// another machine.
 func (m *Machine) Pinned(ctx context.Context, backups []*snapshot.Snapshot) map[*snapshot.Snapshot]bool {
 	keep := Keep(m.Settings.Keep)
 	return keep.Pinned(backups, append(snapshot.Pins(m.remembered(ctx)), snapshot.Pins(backups)...), time.Now())

@@ -138,8 +138,8 @@ func (e *Endpoint) RoleOf(ctx context.Context, t *Target, repository seal.ID) (O
 	return ObjectsInUse, nil
 }
 
-// hasMoved reports whether the claims that this machine knows lead from one repository to another. It sends no request,
-// because a target between the two may be gone.
+// hasMoved reports whether the S3 objects have moved from one repository to another, in one move or several. It follows
+// the claims that this machine knows. It sends no request, because a target between the two may be gone.
 func (m *Machine) hasMoved(from, to seal.ID) bool {
 	seen := make(map[seal.ID]bool)
 	for from != to && !seen[from] {
@@ -248,8 +248,8 @@ func (e *Endpoint) CommitMove(ctx context.Context, to ObjectLocation) error {
 	return c.take(ctx, claim{ID: e.id, Moved: to})
 }
 
-// FollowMove makes the state and the settings file name the location to which the objects at the target have moved. It
-// returns the target of this location, or nil if the objects have not moved. It can be repeated after a kill.
+// FollowMove completes a move of the S3 objects away from t: it writes their new location to the state and to the
+// settings file. It returns the new target, or nil if the objects have not moved. It can be repeated after a kill.
 func (t *Target) FollowMove(ctx context.Context) (*Target, error) {
 	c, err := t.readClaims(ctx)
 	if err != nil || !c.known.moved() {

@@ -28,7 +28,7 @@ func (t *Target) ProbeObjects(ctx context.Context) error {
 	return t.probe(ctx, t.ObjectBackend())
 }
 
-// probe tests the backend of the target.
+// probe is [Target.ProbeObjects] for a given backend: it stores a test object, reads it back, and deletes it.
 func (t *Target) probe(ctx context.Context, backend upstream.ObjectBackend) error {
 	name := probeFolder + strings.ToLower(rand.Text())
 	content := rand.Text()

@@ -77,8 +77,9 @@ func (t *Target) writeFolderNote(ctx context.Context) {
 // Programs returns the folder of this installation that contains the restore programs, or "".
 func Programs() string { return installedWith(programsNote) }
 
-// installedWith returns the folder with this installation's files for disks, or "" if it lacks name. It is next to the
-// program, or where a package puts it.
+// installedWith returns the installed folder with the files that coffer copies to backup disks, such as the restore
+// programs. It looks where a package puts this folder, and next to the program. It returns "" unless the folder
+// contains name.
 func installedWith(name string) string {
 	program, err := os.Executable()
 	if err == nil {

@@ -34,7 +34,8 @@ type programsList struct {
 	Files   map[string]string `json:"files"` // SHA-256 in hex, by relative path
 }
 
-// installPrograms is [updatePrograms] for this release, with the newest key.
+// installPrograms copies the restore programs of this release from the folder from to the folder to, as
+// [updatePrograms] does. The newest key seals their list. Without a key, it writes no list.
 func (t *Target) installPrograms(from, to string) (changed bool, err error) {
 	keys := t.Machine.Ring.State().All()
 	if len(keys) == 0 {
@@ -43,7 +44,8 @@ func (t *Target) installPrograms(from, to string) (changed bool, err error) {
 	return updatePrograms(from, to, coffer.Build(), keys[0].Repository(t.State().ID), t.Machine.Log)
 }
 
-// updatePrograms is like [copyPrograms], but keeps the unchanged programs of a later release.
+// updatePrograms is like [copyPrograms], but keeps the programs of a later release if nobody has changed them. A sealed
+// [programsList] in the folder to proves both. After a copy, updatePrograms writes the list of this release.
 func updatePrograms(from, to, release string, keys *seal.Keys, log *zap.Logger) (changed bool, err error) {
 	found := readProgramsList(to, keys)
 	if slices.Compare(releaseOrder(found.Release), releaseOrder(release)) > 0 && found.describes(to) {
@@ -97,6 +99,7 @@ func (l programsList) describes(dir string) bool {
 	return !slices.ContainsFunc(programsIn(dir), func(name string) bool { return l.Files[name] == "" })
 }
 
+// programHash returns the SHA-256 of a file, in hex. A file that is missing, too large or not regular counts as empty.
 func programHash(file string) string {
 	return fmt.Sprintf("%x", sha256.Sum256(readRegular(file, largestProgram)))
 }
@@ -116,8 +119,9 @@ func readRegular(file string, limit int64) []byte {
 
 var releasePattern = regexp.MustCompile(`^(\d+)\.(\d+)\.(\d+)(?:[-+~]rc\.(\d+))?(?:\+(\d+))?`)
 
-// releaseOrder returns numbers by which the results of [coffer.Build] are sorted. A build without a version comes
-// before all releases.
+// releaseOrder converts a result of [coffer.Build] to numbers that [slices.Compare] orders, the oldest release first.
+// They are major, minor, patch, release candidate, and time of the commit. A build without a version gives nil, which
+// comes before all releases.
 func releaseOrder(release string) (order []int) {
 	match := releasePattern.FindStringSubmatch(release)
 	if match == nil {

@@ -49,7 +49,8 @@ func (t *Target) Open(ctx context.Context) (*backup.Repo, error) {
 	return t.openIf(ctx, func(r *Repository) bool { return r.InUse })
 }
 
-// OpenNewest returns the repository of the newest key, unless the target has no room for it.
+// OpenNewest returns the repository of the newest key. If the target has no room for it, the result is the repository
+// in use.
 func (t *Target) OpenNewest(ctx context.Context) (*backup.Repo, error) {
 	// The newest key comes first. So if the target needs new backups, the first repository fits.
 	return t.openIf(ctx, func(r *Repository) bool { return r.InUse || t.NeedsNewBackups() })
@@ -128,8 +129,9 @@ func (t *Target) Writable(ctx context.Context) ([]*Repository, error) {
 	return slices.DeleteFunc(all, func(r *Repository) bool { return r.ReadOnly }), err
 }
 
-// Unreadable reports whether err is an error that does not come from the content of a repository. A thief with an old
-// key controls the content of the old repository, so damage there must not block the others.
+// Unreadable reports whether err means that a repository could not be accessed, for example because of the network. It
+// is false for nil, and for errors that the content causes: damage, missing snapshots or a newer format. A thief with
+// an old key controls the content of the old repository, so such errors must not block the others.
 func Unreadable(err error) bool {
 	content := []error{nil, snapshot.ErrRollback, snapshot.ErrBadSnapshot, report.ErrCorrupt, report.ErrVersion}
 	return !slices.ContainsFunc(content, func(e error) bool { return errors.Is(err, e) })

@@ -12,8 +12,8 @@ import (
 	"coffer/upstream"
 )
 
-// noteRoom updates [State.Full] after a backup of f has ended with err. A smaller folder may still fit on a full
-// target, so only the folder that found no room clears the note.
+// noteRoom records in [State.Full] that the backup of f has found no room, if err says so. Only a successful backup of
+// the same folder clears the record, because a smaller folder may still fit on a full target.
 func (t *Target) noteRoom(f config.Folder, err error) {
 	var full string
 	switch {

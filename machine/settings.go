@@ -32,8 +32,8 @@ func (m *Machine) settingsText() string {
 	return string(text)
 }
 
-// exportSettings returns the settings for a backup, with or without secrets. It returns nil if it cannot read them,
-// because a backup without settings is better than none.
+// exportSettings returns [SavedSettings] as JSON for a backup, with or without secrets. It leaves out a secret that it
+// cannot read. It returns nil if it cannot read the settings, because a backup without settings is better than none.
 func (m *Machine) exportSettings(withSecrets bool) []byte {
 	text := m.settingsText()
 	if text == "" {

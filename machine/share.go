@@ -15,7 +15,8 @@ import (
 	"coffer/internal/ignore"
 )
 
-// Answers reports false if the target is a folder on a share that does not answer within a few seconds.
+// Answers reports whether the folder of the target can be accessed without hanging. It is false only for a share that
+// does not answer within a few seconds. It does not test a bucket or a server.
 func (t *Target) Answers() bool { return t.guard.Answers() }
 
 // ErrCloudFolder means that a folder cannot be a target, because a program uploads its files later.

@@ -264,8 +264,8 @@ const (
 	withoutRepair = false
 )
 
-// identify returns the id of the target, or an error if a different target is now at the address. If coffer.json was
-// lost or changed, and repair is set, identify restores it.
+// identify returns the id of the target. It returns an error if the target does not answer, needs a newer coffer, or a
+// different target is now at the address. If coffer.json was lost or changed, and repair is set, identify restores it.
 func (t *Target) identify(ctx context.Context, repair bool) (seal.ID, error) {
 	id, err := t.id(ctx)
 	if err != nil {
@@ -332,7 +332,8 @@ func (t *Target) Kind() string {
 	return "server"
 }
 
-// Address returns the path or URL of the target. It contains no secret.
+// Address returns the path or URL of the target. It contains no access key. An address of rclone keeps its options,
+// which may contain a password.
 func (t *Target) Address() string {
 	if t.URL != "" {
 		return t.URL
@@ -379,7 +380,8 @@ func (t *Target) Unplugged() bool {
 	return err != nil
 }
 
-// Away returns [disk.ErrAway], and says so if the disk of the target may be locked.
+// Away returns the error for an unplugged disk, which wraps [disk.ErrAway]. If this machine has a locked encrypted
+// disk, the error also suggests unlocking it.
 func (t *Target) Away() error {
 	if t.Disk == "" || !disk.AnyLocked() {
 		return disk.ErrAway

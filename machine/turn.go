@@ -7,8 +7,8 @@ import (
 	"coffer/internal/flock"
 )
 
-// TakeTurn lets the caller prune, check or repair until it calls release. These need much memory, so those of one user
-// take turns. ok is false if another caller has the turn, in any process.
+// TakeTurn lets the caller prune, check or repair until it calls release. These tasks need much memory, so each user
+// runs only one at a time. It does not wait: ok is false if another caller has the turn, in any process.
 //
 // The turn protects no data. So the caller also gets it if the lock cannot be created, for example on a full disk.
 func (m *Machine) TakeTurn() (release func(), ok bool) {

@@ -36,8 +36,9 @@ func output(ctx context.Context, username string, in io.Reader, args ...string) 
 // Volume is a folder in which a Docker project stores files.
 type Volume struct{ Project, Path string }
 
-// In returns what the apps in a folder store, and what is not backed up yet: the folders of Docker projects outside
-// dir, and running database servers. err says why Docker could not be asked.
+// In finds the data of the apps in dir that the settings u do not back up yet. The volumes are the folders outside dir
+// that its Docker projects mount. The servers are the running database servers without a dump, in dir or in such a
+// mounted folder. An error says why Docker could not be asked; the other results are still valid.
 func In(ctx context.Context, u *config.User, dir string) (volumes []Volume, servers []Server, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
@@ -118,7 +119,8 @@ func dumpPatterns(folder string, dump config.Folder) []string {
 	return []string{config.Pattern(rel), config.Pattern(rel + ".sql")}
 }
 
-// WithoutDumped returns the [dumpPatterns] of all dumps.
+// WithoutDumped returns the patterns that leave each database server out of the backup of folder, if the settings back
+// up a dump of this server. See [dumpPatterns].
 func WithoutDumped(u *config.User, folder string) (patterns []string) {
 	for _, f := range u.Folders {
 		patterns = append(patterns, dumpPatterns(folder, f)...)
@@ -145,10 +147,10 @@ func NoteDump(u *config.User, f config.Folder, err error) {
 	}
 }
 
-// CopyUndumped lets a backup contain the folder of a database server unless a dump replaces it. It does so by removing
-// the patterns of [WithoutDumped] from o.Private.
+// CopyUndumped makes a backup of folder copy the files of each database server that has no usable dump. It removes the
+// patterns of [WithoutDumped] for these servers from o.Private.
 //
-// A dump replaces the folder if the repository has one, the dumps have not been failing for more than a day, and the
+// A dump is usable if the repository has one, the dumps have not been failing for more than a day, and the server's
 // folder still contains a server.
 func CopyUndumped(ctx context.Context, u *config.User, repo *backup.Repo, folder string, o *backup.BackupOptions) {
 	for _, f := range u.Folders {

@@ -46,7 +46,8 @@ func (c *Container) Project() (name, dir string) {
 // systemFolder matches folders of the machine that containers mount, but that contain no data of apps.
 var systemFolder = regexp.MustCompile(`^/((dev|etc|proc|run|sys)(/|$)|$)`)
 
-// Folders returns the folders of this machine in which the container can store files.
+// Folders returns the folders of this machine that the container mounts for writing, except system folders such as
+// /etc.
 func (c *Container) Folders() (all []string) {
 	for _, m := range c.Mounts {
 		dir, _ := filepath.EvalSymlinks(m.Source)

@@ -18,8 +18,9 @@ import (
 // ErrPartlyLoaded means that a load has begun, and has not ended well.
 var ErrPartlyLoaded = errors.New("the server may have only a part of its data now")
 
-// Identify returns a name for the server that answers now. On a new machine, its folder may differ from Dir. other
-// means that it differs although Dir still contains a server.
+// Identify asks the running server for its folder, and returns a description for the user. On a new machine, this
+// folder may differ from Dir. other means that a second server answers: the folder differs, although Dir still contains
+// a server.
 func (s Server) Identify(ctx context.Context) (name string, other bool, err error) {
 	dir, err := s.query(ctx, s.dirQuery)
 	if err != nil {

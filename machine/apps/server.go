@@ -78,7 +78,8 @@ func (s Server) Dump() config.Folder {
 	return config.Folder{Path: s.Dir + ".sql", Command: s.command(s.dump), User: s.runAs}
 }
 
-// Of is the reverse of [Server.Dump]. ok is false for all other settings.
+// Of returns the server whose dump f backs up. It is the reverse of [Server.Dump]. ok is false if f is any other folder
+// or command.
 func Of(f config.Folder) (s Server, ok bool) {
 	s.Dir = strings.TrimSuffix(f.Path, ".sql")
 	s.runAs = f.User

@@ -175,7 +175,9 @@ func (f *findings) room() {
 	}
 }
 
-// Keys says what remains to be done about keys. It sends no request to a target.
+// Keys returns warnings about an unfinished replacement of the key: a new key that is not in use here, and targets or
+// an S3 endpoint that still use the old one. It adds the reminders about the heirs' sheets. It sends no request to a
+// target.
 func Keys(m *machine.Machine) []machine.Finding {
 	f := &findings{Machine: m}
 	ring := m.Ring.State()
@@ -215,7 +217,7 @@ func Keys(m *machine.Machine) []machine.Finding {
 	return append(f.Findings, m.HeirsReminders(time.Now())...)
 }
 
-// Undumped warns of the servers that [apps.Undumped] finds.
+// Undumped warns of each running database server whose files are backed up without a dump. See [apps.Undumped].
 func Undumped(ctx context.Context, m *machine.Machine) (f machine.Findings) {
 	for _, s := range apps.Undumped(ctx, m.Settings) {
 		f.Warn("database", "Save a dump: "+apps.Sudo()+"coffer add "+human.ShellWord(s.Dir),

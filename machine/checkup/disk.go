@@ -39,8 +39,8 @@ func fragileDisk(t *machine.Target) (all machine.Findings) {
 	return all
 }
 
-// sameDisk warns if a target is on the same physical disk as a folder that is backed up. A mounted cloud drive counts,
-// too, because its cache is on this machine.
+// sameDisk warns if a target is on the same physical disk as a folder that is backed up. It also warns of a target in
+// the folder of a cloud drive, because the backups may be only in a cache on this machine.
 func sameDisk(t *machine.Target) []machine.Finding {
 	if err := machine.RefuseCloudFolder(t.Target); err != nil {
 		return []machine.Finding{{Check: "disk", State: "warning", Text: err.Error(), Fix: errhint.Of(err)}}

@@ -17,8 +17,9 @@ const (
 	differedShown = 7 * day // how long the status names a file that has changed without a sign
 )
 
-// Rounds says how long the backups take to read all unchanged files again. It names the file systems without a real
-// change time, and those that are too large for a round of one year. It makes no request.
+// Rounds says how long the backups take to read all unchanged files of a file system again, which is one round. Such
+// reads find changes that keep size and time. It names only the file systems without a real change time, and those that
+// are too large for a round of one year. A round that takes too long is a warning. It makes no request.
 func Rounds(m *machine.Machine) (found machine.Findings) {
 	for _, f := range m.Settings.Folders {
 		rounds, err := backup.RereadRounds(m.RereadDir(f))

@@ -18,10 +18,11 @@ import (
 )
 
 // Vault checks the vault, renews the password if necessary, and stores the card on the disks. It returns what the user
-// should know, the most urgent first. Both results are nil if this machine uses no vault.
+// should know, the most urgent first. Both results are nil if this machine uses no vault. The report is also nil if the
+// check fails.
 //
-// A server may be silent for the time of patience without a warning. If patience is not 0, silent servers are a failure
-// only after a week, and only without a paper key.
+// patience is how long a server may be silent without a warning. If it is not 0 and too few servers answer, this is a
+// failure only after a week, and only without a paper key.
 func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, []machine.Finding) {
 	v := m.VaultClient()
 	if !v.Joined() {
@@ -78,8 +79,8 @@ const SeeFriends = "To see what is wrong: coffer friends"
 // numberWords has the word for each number of servers.
 var numberWords = []string{"No", "One", "Two", "Three", "Four", "Five", "Six", "Seven"}
 
-// Protection says who protects the password, and who could guess it. It says only what is also true for all past
-// records, because their servers may have kept their keys.
+// Protection returns a sentence that says who protects the password, and who could guess it. It promises only what also
+// holds for each earlier registration of the password, because those servers may have kept their keys.
 func Protection(r *client.Report) string {
 	var names []string
 	for _, f := range r.Friends {
@@ -126,7 +127,7 @@ func (f *vaultFindings) password(r *client.Report, patience time.Duration) {
 	f.passwordServers(r, patience)
 }
 
-// passwordGuesses reports the guesses that the card has signed.
+// passwordGuesses warns of the guesses that were made with the card.
 func (f *vaultFindings) passwordGuesses(r *client.Report) {
 	p := r.Password
 	switch {
@@ -209,8 +210,8 @@ func (f *vaultFindings) passwordServers(r *client.Report, patience time.Duration
 // longestSilence is how long the only way to the backups may be in doubt. An unplugged disk has the same limit.
 const longestSilence = 7 * 24 * time.Hour
 
-// mayBeAway reports whether the password lacks only silent servers for which its owner can still wait. A laptop cannot
-// tell a dead server from a holiday without a network.
+// mayBeAway reports whether the password would work if the silent servers answered. A laptop cannot tell a dead server
+// from a holiday without a network. Without a paper key, a server counts only during its first week of silence.
 func (f *vaultFindings) mayBeAway(r *client.Report) bool {
 	possible := r.Password.Working
 	for _, o := range r.Friends {
@@ -221,7 +222,8 @@ func (f *vaultFindings) mayBeAway(r *client.Report) bool {
 	return possible >= r.Password.Needed
 }
 
-// servers reports only what each server says about itself, and whether it answers.
+// servers warns of each server that does not answer, or that reports a problem of its own. It names only the first
+// problem of a server. patience is as for [Vault].
 func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 	for _, friend := range r.Friends {
 		whose := friend.Name + "'s server"
@@ -319,8 +321,9 @@ func (f *vaultFindings) votes(r *client.Report) {
 	}
 }
 
-// InviteAgain is the advice for an invitation that the wrong person has used. A removal ends this person's admission.
-// But for a name in the membership, it would also be a vote against the true friend, which nobody can take back.
+// InviteAgain returns the advice for an invitation that the wrong person has used. Usually, the user first removes the
+// name, which locks this person out. If a friend already has the name, the advice omits the removal, because it would
+// be a permanent vote against the true friend.
 func InviteAgain(r *client.Report, name string) string {
 	if slices.ContainsFunc(r.Friends, func(friend client.Friend) bool { return friend.Name == name }) {
 		const advice = "Invite %s again: coffer friends invite %s\n" +

@@ -84,15 +84,17 @@ func (h *History) deletedFrom(ctx context.Context, p Part, o RestoreOptions, wro
 	return gaps
 }
 
-// now returns the present time, on the scale of [snapshot.Snapshot.Order].
+// now returns the present time for comparisons with [snapshot.Snapshot.Order], which may be ahead of the clock. It is
+// the order of the last backup, plus the age of this backup.
 func (h *History) now() time.Time {
 	all := h.backups()
 	last := all[len(all)-1]
 	return last.Order().Add(max(time.Since(last.Time), 0))
 }
 
-// statesSince returns the states that the folder of p had between a time and its backup, the fullest first. They
-// include the last backup before that time. An earlier backup that cannot be read is a gap.
+// statesSince returns the versions of the folder of p in earlier complete backups, the one with the most entries first.
+// It goes back to the time since, and includes the last backup before that time. The first backup that cannot be read
+// is a gap.
 func (h *History) statesSince(ctx context.Context, p Part, since time.Time) (states []Version, gaps []report.Gap) {
 	// replacedAt is the time at which the next backup replaced the state in b.
 	replacedAt := p.Backup.Order()

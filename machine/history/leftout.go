@@ -79,7 +79,8 @@ func (e *Exclusions) Cover(ctx context.Context, name string, old snapshot.Entry)
 	return matches || e.tooLarge(name, old) || e.skipsContent(ctx, path.Dir(path.Join("/", name)))
 }
 
-// tooLarge reports whether the file exceeds exclude_larger. Only the file itself can show that it has grown.
+// tooLarge reports whether the file exceeds exclude_larger, in the earlier backup or on the disk now. A file that has
+// grown beyond the limit is in no later backup, so only the disk can show its size.
 func (e *Exclusions) tooLarge(name string, old snapshot.Entry) bool {
 	limit := int64(e.folder.ExcludeLarger)
 	if limit == 0 || old.Dir() {

@@ -25,7 +25,8 @@ type lossOf struct {
 	backups []choose.Backup // of the source, at all targets, oldest first
 }
 
-// lastLosses returns the last loss, open or not, of each folder that overlaps path. An empty path means all folders.
+// lastLosses returns the last loss of each folder that overlaps path. The loss may be closed, or zero if the folder
+// never had one. An empty path means all folders.
 func (h *History) lastLosses(path string) (all []lossOf) {
 	backups := h.backups()
 	for _, present := range choose.Present(reachable(backups), time.Time{}) {
@@ -52,7 +53,8 @@ func reachable(backups []choose.Backup) []choose.Backup {
 	return slices.DeleteFunc(slices.Clone(backups), func(b choose.Backup) bool { return b.Offline != "" })
 }
 
-// inside returns the part of path that is in the source, as a path of its backups.
+// inside converts path to a path in the backups of the source. It returns "/", the whole source, if path is empty or
+// not in the source.
 func (l lossOf) inside(path string) string {
 	if name, ok := l.present.Inside(path); ok && path != "" {
 		return name
@@ -102,8 +104,9 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 	return found, append(gaps, h.hiddenByDamage(l, found)...), nil
 }
 
-// newerOffline returns a gap if an offline backup from the end of the loss or later may have a lost file in a version
-// that found lacks. found is the answer to q. Such backups are common, so it compares their cached directories.
+// newerOffline returns a gap if a target that does not answer may have a lost file in a version that found lacks. found
+// is the answer to q. It looks at the backups from the end of the loss or later. An unplugged disk often has such
+// backups, so it compares their cached directories before it reports a gap.
 func (h *History) newerOffline(ctx context.Context, l lossOf, q loss.Query, found loss.Found) []report.Gap {
 	offline := make(map[*snapshot.Snapshot]string)
 	var last string
@@ -157,7 +160,8 @@ func (h *History) hiddenByDamage(l lossOf, found loss.Found) []report.Gap {
 	return nil
 }
 
-// unreachableGaps returns a gap if backups of the loss are not here, and may have files that found lacks.
+// unreachableGaps returns a gap if found may be incomplete, because backups from the time of the loss are offline or
+// deleted. now is the backup that lacks the files.
 func (l lossOf) unreachableGaps(found loss.Found, now loss.Side) []report.Gap {
 	// These backups of the loss are offline, and no target that answers has the same files.
 	lacking := slices.DeleteFunc(slices.Clone(l.backups), func(b choose.Backup) bool {
@@ -240,9 +244,12 @@ func (h *History) lossGaps(ctx context.Context, parts []Part, o RestoreOptions) 
 	return gaps, nil
 }
 
-// backupFor returns the backup of the source that a restore takes. If the restore takes its files from a source around
-// or inside this one, it returns the present backup as of until. It returns nil if there is none, or if the user has
-// removed the source. No backup can close the loss of such a source, and the source around it notices its own losses.
+// backupFor returns the backup of the source of l in which a restore of parts must look for lost files. This is the
+// backup that a part uses. If the parts come only from sources around or inside this one, it is the present backup as
+// of until.
+//
+// It returns nil if there is no backup, or if the user has removed the source. No backup can close the loss of such a
+// source, and the source around it notices its own losses.
 func (l lossOf) backupFor(parts []Part, until time.Time) *snapshot.Snapshot {
 	for _, p := range parts {
 		if p.Backup.Source == l.Source {
@@ -281,8 +288,9 @@ func (h *History) lossGap(n loss.Notice, o RestoreOptions) report.Gap {
 	return g
 }
 
-// recordRestored records which sources of an earlier machine a restore has put back completely. Files of them that are
-// missing later were deleted here.
+// recordRestored records each source that a restore has put back completely, in its old place. This matters after this
+// machine has replaced an earlier one. Files that are missing later then count as deleted here, and not as never
+// restored.
 func (h *History) recordRestored(parts []Part, o RestoreOptions, done Restored) {
 	if o.To != "" || len(done.Failed) > 0 || !h.ofThisMachine() {
 		return

@@ -108,9 +108,11 @@ func (h *History) removed(source string) bool {
 	return !listed && h.ofThisMachine()
 }
 
-// addInherited covers the files that were never restored after this machine replaced an earlier one. It widens the loss
-// l to the last backup of that machine, if no backup of this machine has compared the folder with it yet. It returns
-// the backup that stands for the files on this machine.
+// addInherited extends the loss l to the files that were never restored after this machine replaced an earlier one. It
+// widens l to the last backup of that machine, if no backup of this machine has compared the folder with it yet.
+//
+// It returns the backup that stands for the files on this machine now. This backup is empty if this machine has made
+// none yet.
 func (h *History) addInherited(l *lossOf) loss.Side {
 	now := h.side(l.present.Snapshot)
 	if !h.ofThisMachine() {

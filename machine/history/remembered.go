@@ -52,7 +52,8 @@ type offlineTarget struct {
 	repos  []*backup.Repo // they read only the cache
 }
 
-// recallOffline sets h.offline and h.cached, so that a restore can say whether these targets have newer files.
+// recallOffline records the targets that do not answer in h.offline, and their cached backups in h.cached. So a restore
+// can say whether these targets have newer files.
 func (h *History) recallOffline(ctx context.Context) {
 	for _, t := range h.Target.Machine.Targets() {
 		silent := slices.Contains(h.Silent, t.Name)

@@ -179,7 +179,7 @@ func (x *search) read(ctx context.Context, one *series, backups []*snapshot.Snap
 	})
 }
 
-// saw notes a version from a time. Another series may have a newer one.
+// saw records the time and the type of a version, unless the hit already has a newer version from another series.
 func (h *hit) saw(at time.Time, dir bool) {
 	if at.After(h.Last) {
 		h.Last = at

@@ -88,7 +88,7 @@ func (r *Recovery) openOriginals(ctx context.Context) (found []*history.History)
 	return found
 }
 
-// knows reports whether the address of t is a target of r already.
+// knows reports whether the recovery has already tried or noted the address of t.
 func (r *Recovery) knows(t config.Target) bool {
 	return slices.ContainsFunc(slices.Concat(r.targets, r.failed, r.former), func(p *searchedTarget) bool {
 		return p.SameAddress(t)

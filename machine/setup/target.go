@@ -112,7 +112,8 @@ func targetName(s string) string {
 	return s
 }
 
-// similar finds an existing path that differs from path by a typing mistake in one name.
+// similar returns an existing folder that the user may have meant with path, or "". Each name in the path may have up
+// to two typing mistakes.
 func similar(path string) string {
 	dir, name := filepath.Split(path)
 	dir = filepath.Clean(dir)
@@ -161,8 +162,8 @@ func alike(a, b []rune, n int) bool {
 	return swapped && alike(a[2:], b[2:], n-1)
 }
 
-// Disks lists the external disks that coffer can write to. A disk without a path is plugged
-// in, but not mounted.
+// Disks lists the external disks that coffer can write to, followed by the disks that are plugged in but not mounted.
+// These have no path.
 func Disks(ctx context.Context) ([]disk.Disk, error) {
 	all, err := disk.List()
 	all = slices.DeleteFunc(all, func(d disk.Disk) bool {

@@ -57,7 +57,8 @@ func (p Page) hasAddress(address string) bool {
 	return slices.ContainsFunc(p.Servers, func(s Server) bool { return s.Address == address })
 }
 
-// lacks reports whether p has neither the ID nor the address of s. It reports false if the ID of s is unknown.
+// lacks reports whether the page certainly does not name the server s: it has neither its ID nor its address. If the ID
+// of s is unknown, this is not certain, and the result is false.
 func (p Page) lacks(s Server) bool {
 	hasID := slices.ContainsFunc(p.Servers, func(other Server) bool { return other.ID == s.ID })
 	return s.ID != "" && !hasID && !p.hasAddress(s.Address)

@@ -130,6 +130,7 @@ func (s Text) pdf(body func(sheetWriter)) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
+// draw draws a whole page with text of size points: the title, then body, and the number at the bottom.
 func (s Text) draw(body func(sheetWriter), size float64) sheetWriter {
 	const title = "coffer recovery sheet"
 	p := sheetWriter{Fpdf: newPage(title, s.Made), size: size}

@@ -101,7 +101,8 @@ func RecordCard(dir string, page Page) error {
 	return change(dir, func(p *Printed) { p.Card = page })
 }
 
-// Replaces reports whether the owner has an older page with the same key or card as page.
+// Replaces reports whether the record in the state folder dir has a page with the same key or card as page. That older
+// paper still works, so the owner should destroy it.
 func Replaces(dir string, page Page) bool {
 	printed, _ := load(dir)
 	return printed.key(page.ID).ID != "" || printed.Card.ID == page.ID

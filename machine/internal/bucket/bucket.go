@@ -97,12 +97,13 @@ func (d *dir) Stat(name string, e *tree.Entry) error {
 	return nil
 }
 
-// setOwner makes the current user the owner of e.
+// setOwner makes the current user the owner of e, because objects have no owner on this machine.
 func setOwner(e *tree.Entry) {
 	e.UID = uint32(os.Getuid())
 	e.GID = uint32(os.Getgid())
 }
 
+// Details adds nothing, because only an open object has headers. See [file.Details].
 func (d *dir) Details(string, *tree.Entry) error { return nil }
 
 func (d *dir) Dir(name string) (tree.SourceDir, error) {
@@ -141,8 +142,8 @@ type file struct {
 	header http.Header
 }
 
-// Stat derives the inode number from the ETag and the tags, because S3 gives times in whole seconds, and new tags do
-// not change the time.
+// Stat describes the object as a file. A backup notices changes by the inode number, which Stat derives from the ETag
+// and the tags. The time is not enough, because S3 gives whole seconds, and new tags do not change it.
 func (f file) Stat(e *tree.Entry) error {
 	modified := tree.Time{Sec: f.info.LastModified.Unix()}
 	e.Type = tree.File
