@@ -152,8 +152,8 @@ func hiddenBySuccessor(b choose.Backup, folders []choose.Backup) bool {
 	})
 }
 
-// topDir returns the path of the top directory of s. The output of a command has this path only in the name of its
-// source.
+// topDir returns the top directory of s, as a path of this system. The output of a command has no top directory, so
+// topDir takes it from the name of the source.
 func topDir(s *snapshot.Snapshot) string {
 	if s.Single && s.TopDir() == "/" {
 		return filepath.FromSlash(path.Dir(path.Join("/", s.Source)))
@@ -215,8 +215,9 @@ func (c contents) gapTexts() []string {
 	return all
 }
 
-// numberCollidingMachines numbers the machines of backups that must not be restored into the same folder: two backups
-// of one folder, and overlapping folders with different keys. A thief with the older key may have forged one of them.
+// numberCollidingMachines changes the machine names in list, so that backups which must stay apart are restored into
+// different folders, such as "laptop" and "laptop 2". These are two backups of one folder, and overlapping folders with
+// different keys. A thief with the older key may have forged one of them.
 func numberCollidingMachines(list []savedFolder) {
 	for i := range list {
 		s := &list[i]

@@ -68,7 +68,8 @@ func targetsIn(list js.Value) (all []*files) {
 	return all
 }
 
-// formOf returns the form of the target in the folder top.
+// formOf detects how the target in the folder top stores objects as files. byPath has all files that the user has
+// chosen.
 func formOf(byPath map[string]blob, top string) layout.Form {
 	return layout.Detect(func(path string) error {
 		if _, exists := byPath[top+path]; !exists {
@@ -82,6 +83,7 @@ func (f *files) Head(_ context.Context, name string) (upstream.Info, error) {
 	return f.describe(name, layout.Strict)
 }
 
+// describe returns the information about an object, which how reads from its file.
 func (f *files) describe(name string, how layout.Describer) (upstream.Info, error) {
 	b, ok := f.byName[name]
 	if !ok {

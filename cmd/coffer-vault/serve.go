@@ -22,8 +22,8 @@ import (
 	"coffer/vault/node"
 )
 
-// lockFile is locked while a server runs. A second server in the same directory would replace the keys or damage the
-// ledger.
+// lockFile returns the file that is locked while a server runs. A second server in the same directory would replace the
+// keys or damage the ledger.
 func lockFile(dir string) string { return filepath.Join(dir, "lock") }
 
 // serve runs the server until ctx is done.
@@ -105,7 +105,8 @@ func openAndRun(ctx context.Context, dir string, s *settings) error {
 	return opened.run(ctx)
 }
 
-// run runs all parts of the server. When one of them stops, all stop.
+// run runs the node, the control socket, the metrics, discovery and the watch of the HSM. When a part other than
+// discovery stops, it cancels ctx with its error, so all stop. run waits for them, and returns this first error.
 func (s *server) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

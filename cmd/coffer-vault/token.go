@@ -90,8 +90,8 @@ func chooseModule(flags keystore.Settings) (chosen keystore.Settings, err error)
 	return chosen, err
 }
 
-// nextToken returns the token that the flags name. It may differ from the old one only until the server has keys, so
-// that the user can correct the flags after a failed start.
+// nextToken returns the token that the flags name for a server that already has settings. Until the server has keys, it
+// may differ from old, so that the user can correct the flags after a failed start. Later, a difference is an error.
 func nextToken(old, flags keystore.Settings, dir string) (keystore.Settings, error) {
 	if !hasKeys(dir) {
 		return existingToken(flags, dir)

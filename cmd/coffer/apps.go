@@ -14,8 +14,8 @@ import (
 	"coffer/machine/setup"
 )
 
-// offerDumps adds a dump to the settings of a setup for each database server in their folders, unless the user declines
-// or the dump fails. Then the status keeps warning of this server.
+// offerDumps adds a nightly dump to the settings of a setup for each database server in their folders. If the user
+// declines or the dump fails, it adds none, and the status keeps warning of this server.
 //
 // The setup of a whole machine also asks about the servers outside its folders. If it cannot ask, it only names them.
 func (a *app) offerDumps(ctx context.Context, f *setupFlags, settings *config.User) error {

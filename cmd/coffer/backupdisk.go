@@ -101,8 +101,8 @@ func (a *app) askDisk(ctx context.Context, f *recoverFlags, got *diskAnswer) err
 	return nil
 }
 
-// typedAtDisks accepts a path, an address, or the beginning of a key instead of a disk. A slash means a path or an
-// address, because a key or a card has none.
+// typedAtDisks is the [ask.Question.Shortcut] of the question for the disk. It lets the user type a path, an address,
+// or the beginning of a key instead of a choice. A slash means a path or an address, because a key or a card has none.
 func typedAtDisks(line string) (value string, ok bool) {
 	if strings.ContainsAny(line, `/\`) || strings.HasPrefix(line, "rclone:") {
 		return typedPrefix + line, true

@@ -27,8 +27,9 @@ func (a *app) configCommand() *cobra.Command {
 	return cmd
 }
 
-// watchSettings returns a function that names the settings file if it has changed since the call, unless it is the
-// usual one. Otherwise, a forgotten $COFFER_CONFIG would hide that a change does not reach the service.
+// watchSettings remembers the content of the settings file. The returned function prints the name of the file if it has
+// changed since, unless it is the usual file. Otherwise, a forgotten $COFFER_CONFIG would hide that a change does not
+// reach the service.
 func (a *app) watchSettings() func() {
 	file := absolute(a.configFile)
 

@@ -152,8 +152,8 @@ func (a *app) confirmEmpty(ctx context.Context, locations []string) error {
 	return nil
 }
 
-// checkEmpty returns an error unless the user has confirmed all empty locations. A disk that is not mounted looks
-// like a lost one, and new objects would go to the disk below it.
+// checkEmpty returns an error unless the user has confirmed each empty location with --empty. A disk that is not
+// mounted looks like a lost one, and new objects would then go to the disk that contains its mount point.
 func (c containerSettings) checkEmpty(empty []string) error {
 	if !slices.ContainsFunc(empty, func(location string) bool { return !slices.Contains(c.confirmed, location) }) {
 		return nil

@@ -85,8 +85,9 @@ func (a *app) face() ask.Face {
 	return t
 }
 
-// mayOpenPapers reports whether [openFile] can show a secret without putting it into a backup. Windows and macOS have
-// no folder in memory, so there only the page prints.
+// mayOpenPapers reports whether the terminal may open a secret PDF file in a viewer. [openFile] needs a desktop, and a
+// folder in memory that no backup contains. Windows and macOS have no such folder, so there only the page in the
+// browser can print.
 func (a *app) mayOpenPapers() bool {
 	if !hasDesktop() {
 		return false
@@ -119,7 +120,8 @@ func flowOf(configFile string, do func(*app, context.Context) error) ask.Flow {
 	}
 }
 
-// resultFor converts the error of a command to the result of a flow. conclude has already told the gaps.
+// resultFor converts the error of a command to the result of a flow. If err contains only gaps, the result is
+// [ask.ErrGaps], because [app.conclude] has already shown them. Otherwise, it is the other errors with their remedy.
 func resultFor(err error) error {
 	gaps, failures := splitGaps(err)
 	if len(gaps) > 0 && len(failures) == 0 {

@@ -82,7 +82,8 @@ func (a *app) keyTryFlow(ctx context.Context) error {
 	return a.keyTry(ctx, m, "")
 }
 
-// enterKeyFlow is "recover" on a machine that is set up. Without settings, recover would replace the running service.
+// enterKeyFlow is "recover" on a machine that is set up, where it only takes a new key. It fails without settings,
+// because a full recovery would replace the service in which the flow runs.
 func (a *app) enterKeyFlow(ctx context.Context) error {
 	if _, err := a.open(); err != nil {
 		return err

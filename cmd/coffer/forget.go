@@ -206,7 +206,8 @@ func (a *app) forgetAt(
 	return r, err
 }
 
-// excuseRetired returns err, but only warns if a retired repository has backups of a newer coffer.
+// excuseRetired returns err, with one exception. If a repository with a replaced key has backups of a newer coffer, it
+// prints a warning and returns nil. A thief with that key must not be able to block the command.
 func (a *app) excuseRetired(repo *machine.Repository, err error) error {
 	if repo.Retired() && errors.Is(err, report.ErrVersion) {
 		a.note("! %q is left alone, because it has backups of a newer coffer.", repo.Name)

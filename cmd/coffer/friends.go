@@ -185,6 +185,8 @@ func markOf(f machine.Finding) string {
 	return "!"
 }
 
+// printVaultFindings prints each finding with its advice. It drops the advice to run "coffer friends", because this
+// output is the same.
 func (a *app) printVaultFindings(found []machine.Finding) {
 	for _, f := range found {
 		a.printText("%s %s", markOf(f), human.Sentence(f.Text))

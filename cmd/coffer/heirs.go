@@ -133,6 +133,7 @@ type heir struct {
 	Asked time.Time `json:"asked,omitzero"` // the last "coffer heirs try"
 }
 
+// heirsList prints who has a sheet, when each person was last asked about it, and which targets accept the sheets.
 func (a *app) heirsList(m *machine.Machine) error {
 	s := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: m.HeirsFindings()}
 	t := a.table()
@@ -169,6 +170,9 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 		}
 		return a.askHeirs(ctx, &named, disks)
 	}
+
+	// The steps run askNames and then give, and Back repeats them. The kit is made only once, so a sheet that was
+	// printed before Back keeps valid numbers.
 	kit := keyring.NewKit(key)
 	give := func(ctx context.Context) error {
 		method = m.Ring.Profile().With(keyring.Method{Kind: keyring.MethodHeirs, Since: now(), Kit: kit}).Heirs()
@@ -357,7 +361,8 @@ func (a *app) printSheets(ctx context.Context, m *machine.Machine, files []ask.P
 	return err
 }
 
-// writeSheets writes files into dir, which must be neither in the backups nor next to them.
+// writeSheets writes the PDF files into dir. It refuses a folder that is backed up, and one at a target or on its disk,
+// because two sheets open the backups.
 func (a *app) writeSheets(m *machine.Machine, dir string, files []ask.Paper) error {
 	// paperKeyPath checks a file, so give it an example. It also resolves the links in dir.
 	probe, err := paperKeyPath(m.Settings, filepath.Join(dir, "Sheet.pdf"))

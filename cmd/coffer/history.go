@@ -102,7 +102,7 @@ func changesAt(ctx context.Context, h *history.History, path string) ([]history.
 	return v.In.Changes(ctx, path, time.Time{})
 }
 
-// moments formats the times of backups.
+// moments formats the times of the backups for one list, in the same order.
 func moments(all []history.Changed) []string {
 	times := make([]time.Time, len(all))
 	for i, b := range all {

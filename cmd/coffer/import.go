@@ -72,7 +72,8 @@ func (a *app) importCoffer(ctx context.Context, m *machine.Machine, location, pa
 	})
 }
 
-// importTo runs an import for each target. A target that cannot be opened does not stop the others.
+// importTo calls run for the repository of the newest key at each target, and prints the result. A target that cannot
+// be opened does not stop the others, but an error of run does.
 func (a *app) importTo(
 	ctx context.Context, m *machine.Machine, run func(*backup.Repo, func(report.Progress)) (history.Copied, error),
 ) error {

@@ -26,7 +26,8 @@ func hasJSON(cmd *cobra.Command) bool {
 // refuseJSON returns the error for a command or a flag that has no JSON.
 func refuseJSON(what string) error { return hint(usagef("%q has no JSON", what), "Leave out --json.") }
 
-// answerOutcome prints the JSON of a command that has ended with err, unless it has printed a result or has failed.
+// answerOutcome makes sure that a command with --json prints a result. If it has printed none and has not failed,
+// answerOutcome prints its gaps as JSON. err is the error of the command, and is returned.
 func (a *app) answerOutcome(err error) error {
 	gaps, failures := splitGaps(err)
 	if !a.owesJSON || len(failures) > 0 {

@@ -146,7 +146,7 @@ func (a *app) keyTry(ctx context.Context, m *machine.Machine, file string) (err 
 	return a.answer(passwordSet{OK: true})
 }
 
-// tryKeyFile returns an error unless file contains the first of the owner's keys.
+// tryKeyFile returns an error unless file contains the newest of the owner's keys, own[0].
 func (a *app) tryKeyFile(own []seal.Key, file string) error {
 	written, err := a.readPaperKey(file)
 	if err != nil {
@@ -155,7 +155,7 @@ func (a *app) tryKeyFile(own []seal.Key, file string) error {
 	return judgePaper(slices.IndexFunc(own, written.Equal))
 }
 
-// tryKeyLine asks for a random line of the first of the owner's keys.
+// tryKeyLine asks for a random line of the paper key, until it belongs to the newest of the owner's keys, own[0].
 func (a *app) tryKeyLine(ctx context.Context, own []seal.Key) error {
 	n := 1 + rand.IntN(keyring.PaperLines)
 	field := lineField(n, own[0])

@@ -150,8 +150,9 @@ func (a *app) explainNewKey(ctx context.Context, m *machine.Machine) {
 	}
 }
 
-// newKey makes a key, lets the user print it or protect it with a password, and then switches to it. The caller
-// must call [app.showCard] if the key has changed, even after an error.
+// newKey makes a key, lets the user print it or protect it with a password, and then switches to it. It also tells the
+// targets, and stores a new card on the disks. The caller must call [app.showCard] if the key has changed, even after
+// an error.
 func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) error {
 	next, err := m.Ring.Next()
 	if err != nil {
@@ -302,6 +303,7 @@ func (a *app) enterKey(ctx context.Context, f *recoverFlags) error {
 func (a *app) askOtherKey(ctx context.Context, f *recoverFlags, m *machine.Machine) (
 	key seal.Key, p keyring.Profile, err error,
 ) {
+	// enter tests a key by adding it to the ring. So it must succeed only once, which entered records.
 	var entered bool
 	enter := func(typed seal.Key) (err error) {
 		if slices.ContainsFunc(m.Ring.State().Own, typed.Equal) {

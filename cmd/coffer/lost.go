@@ -80,8 +80,8 @@ func (a *app) printRecovered(r history.Recovered, o history.RestoreOptions) erro
 	return err
 }
 
-// closeLosses lets the service back up the folders, because only a backup can find that their files are back. It waits
-// a few seconds at most.
+// closeLosses asks the service to back up the folders, so that its warning about lost files ends. Only a backup can
+// find that the files are back. It waits a few seconds at most.
 func (a *app) closeLosses(ctx context.Context, m *machine.Machine, folders []string) {
 	// Leave out the folders that this machine no longer backs up.
 	folders = slices.DeleteFunc(slices.Clone(folders), func(name string) bool {

@@ -66,7 +66,8 @@ func run(args []string, a *app) int {
 	return a.execute(ctx, args)
 }
 
-// execute is like run, but only ctx can interrupt the command.
+// execute runs the command in args, reports its error, and returns the exit status. Unlike [run], it handles no
+// signals.
 func (a *app) execute(ctx context.Context, args []string) int {
 	root := a.root()
 	root.SetArgs(args)

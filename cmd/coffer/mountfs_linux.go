@@ -94,7 +94,8 @@ var entryTypes = map[string]uint32{
 	"blockdev": syscall.S_IFBLK,
 }
 
-// add adds n to a directory. The inode number of n never changes, and hard links have the same number.
+// add creates the inode of n below parent, and fills out with its attributes. An entry gets the same inode number each
+// time, and hard links share one.
 func (n *entryNode) add(ctx context.Context, parent *fs.Inode, out *fuse.EntryOut) *fs.Inode {
 	n.attr(&out.Attr)
 	stable := fs.StableAttr{
@@ -207,7 +208,8 @@ func (n *entryNode) Listxattr(_ context.Context, dest []byte) (uint32, syscall.E
 	return fill(dest, all)
 }
 
-// fill copies v to dest if there is room, and returns its length.
+// fill answers a request for extended attributes: it copies v to dest, and returns the length of v. If dest is too
+// small, it also returns ERANGE, and the caller can try again with that length.
 func fill(dest, v []byte) (uint32, syscall.Errno) {
 	if len(dest) < len(v) {
 		return uint32(len(v)), syscall.ERANGE

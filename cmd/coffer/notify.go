@@ -49,7 +49,8 @@ machine is broken. Give each folder its own address.`,
 	return cmd
 }
 
-// withoutAddress refuses an address among the arguments, before an error of check can repeat it.
+// withoutAddress returns a check that refuses a URL among the arguments, and then calls check. The URL is a secret, and
+// an error of check would repeat it.
 func withoutAddress(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if slices.ContainsFunc(args, func(arg string) bool { return strings.Contains(arg, "://") }) {
@@ -127,7 +128,8 @@ func (a *app) readAddress(ctx context.Context, file, example string) (address st
 	return strings.TrimSpace(address), err
 }
 
-// saveAddress writes address to the file secret. Then it lets use enter this file into the settings.
+// saveAddress writes address to the secret file with the relative path secret. Then it changes the settings with use,
+// which must enter this path, and tells the service.
 func (a *app) saveAddress(
 	ctx context.Context, m *machine.Machine, secret, address string, use func(*config.User),
 ) error {

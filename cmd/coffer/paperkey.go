@@ -22,8 +22,8 @@ import (
 // now returns the time in the form in which coffer records it: in UTC, and in whole seconds.
 func now() time.Time { return time.Now().UTC().Truncate(time.Second) }
 
-// writePaperKey writes the paper key to a new file. An interrupted run may have written it already. Comments in the
-// file name the targets, so it counts as a page of the recovery sheet.
+// writePaperKey writes the paper key to a file, and records this. The file must be new, or contain the same key from an
+// interrupted run. Comments in the file name the targets, so it counts as a page of the recovery sheet.
 func (a *app) writePaperKey(file string, settings *config.User, key seal.Key) error {
 	file, err := paperKeyPath(settings, file)
 	if err != nil {

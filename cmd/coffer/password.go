@@ -233,9 +233,11 @@ func (a *app) protectWithPassword(
 	return keyring.Method{Kind: keyring.MethodPassword, Since: now()}, nil
 }
 
-// storeCardOrRecovery stores a new card on the disks. After a recovery, it lets this machine look after the password,
-// and replaces a card with which somebody else has made guesses. Call it after this machine has begun to use the key,
-// because the card is useless before. Then call [app.showCard].
+// storeCardOrRecovery saves what this run has got from the vault, if anything. After a new password, it stores the card
+// on the disks. After a recovery with a password, it saves the access to the vault, so that this machine can renew the
+// password. If somebody else has made guesses, it also replaces the card.
+//
+// Call it after this machine has begun to use the key, because the card is useless before. Then call [app.showCard].
 func (a *app) storeCardOrRecovery(ctx context.Context, f *passwordFlags, m *machine.Machine) error {
 	if f.registration != nil {
 		// After an error, the password works, and the hourly check tries again.
@@ -260,7 +262,8 @@ func (a *app) storeCardOrRecovery(ctx context.Context, f *passwordFlags, m *mach
 	return nil
 }
 
-// asksAboutCard reports whether the owner confirms a new card. Otherwise, the card is a line in the output.
+// asksAboutCard reports whether the owner gets a new card as a page to print and confirm. In a script, or with a flag
+// that answers a question, the card is only a line in the output.
 func (a *app) asksAboutCard(f *passwordFlags) bool {
 	return a.interactive() && f.file == "" && f.vault == "" && !f.yes
 }
@@ -286,7 +289,8 @@ func (a *app) showCard(ctx context.Context, f *passwordFlags, m *machine.Machine
 	return err
 }
 
-// printNewCard prints the card that this run has made as a line. Only commands use it, never the page in the browser.
+// printNewCard prints the card that this run has made as a line, with advice on keeping it. f.newCard must not be nil.
+// Only commands use it, never the page in the browser.
 func (a *app) printNewCard(f *passwordFlags, settings *config.User) {
 	if f.registration == nil {
 		a.done("Because of those tries, you have a new card. The old one no longer works:")

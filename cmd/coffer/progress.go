@@ -29,6 +29,7 @@ type progressLine struct {
 	report.Progress
 }
 
+// meter returns a meter for the folder or target with this name. Call its method stop before printing a result.
 func (a *app) meter(name string) *meter {
 	m := &meter{name: name, out: a.err, page: a.page, json: a.json, every: time.Minute, last: time.Now()}
 	if !a.json && a.terminal() {
@@ -64,6 +65,7 @@ func (m *meter) update(p report.Progress) {
 	}
 }
 
+// bar draws the finished share of the bytes, such as "====------".
 func bar(p report.Progress) string {
 	const width = 38
 	done, all := p.Bytes, p.AllBytes

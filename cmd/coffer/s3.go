@@ -213,8 +213,9 @@ func (a *app) prepareEndpoint(ctx context.Context, m *machine.Machine, listen st
 // searchTimeout is how long a target may take to say whether it has objects of an S3 endpoint.
 const searchTimeout = 30 * time.Second
 
-// findObjects chooses the target of an endpoint that is off, unless the settings name one. It prefers a target that an
-// endpoint has used, because the settings of a new machine may be from before "s3 on".
+// findObjects chooses the target of an endpoint that is off, unless the settings name one. If an endpoint has used a
+// target before, it saves this target in the settings and in m. Otherwise, the default stays. The search is necessary
+// because the settings of a new machine may be from before "s3 on".
 func (a *app) findObjects(ctx context.Context, m *machine.Machine) error {
 	s3 := &m.Settings.S3
 	if s3.Listen != "" || len(m.Targets()) == 1 {
@@ -475,6 +476,7 @@ type s3KeyAdded struct {
 	SecretFile string `json:"secret_file"` // the file that contains the secret key
 }
 
+// s3KeyAdd creates the access key k with a new secret, and prints its name. It turns the endpoint on if it is off.
 func (a *app) s3KeyAdd(ctx context.Context, m *machine.Machine, k config.S3Key) error {
 	if err := m.Settings.S3.Check(); err != nil {
 		return hint(err, "Correct it: coffer config edit")
@@ -504,7 +506,8 @@ func secretFileOf(accessKey string) string {
 	return filepath.Join(machine.SecretsFolder, "s3-key-"+accessKey)
 }
 
-// saveAccessKey adds an access key to the settings, and returns it. A key without a name gets a random one.
+// saveAccessKey writes secret to a file, adds the access key k to the settings file, and returns the key. A key without
+// a name gets a random one. m.Settings does not change.
 func (a *app) saveAccessKey(m *machine.Machine, k config.S3Key, secret string) (config.S3Key, error) {
 	if k.AccessKey == "" {
 		k.AccessKey = "COFFER" + rand.Text()[:14]

@@ -158,7 +158,8 @@ func (a *app) followMoves(ctx context.Context, m *machine.Machine) error {
 	return nil
 }
 
-// giveUpMoves forgets the plan to move the objects at t, and says what moves have left at the targets.
+// giveUpMoves cancels a planned move of the S3 objects at t, before this machine takes them over. It also tells the
+// user about the objects that moves have left at the targets.
 //
 // It deletes nothing, because these leftovers may be the only copies of some objects. After a takeover, the index knows
 // only the files that t lists, so coffer cannot tell whether t has lost objects.

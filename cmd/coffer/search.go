@@ -62,6 +62,9 @@ func (a *app) searchBackups(ctx context.Context, f *recoverFlags, use func(conte
 		return err
 	}
 
+	// The closures below are the steps, in their order: wait for a disk, get the key, open the backups, choose a
+	// machine, and call use. Each step leaves its result in one of these variables for the next. Back runs a step
+	// again.
 	var onDisk diskAnswer
 	var found foundBackups
 	var s *search
@@ -188,6 +191,7 @@ func (a *app) confirmAddresses(
 	return nil
 }
 
+// doubtedAddress returns the error for a recovery that cannot continue, because nobody has confirmed the address of t.
 func doubtedAddress(f *recoverFlags, t config.Target) error {
 	err := usagef("the address %q may be the thief's", cmp.Or(t.URL, t.Path))
 	return hint(err, "Name your own storage: "+f.command+" --target PLACE")
@@ -369,8 +373,8 @@ func (a *app) findTargets(ctx context.Context, f *recoverFlags, named *config.Ta
 	return disks, err
 }
 
-// chooseBackups returns the first target with backups. If there are keys, they must open it. If there is no such
-// target, it asks for another target.
+// chooseBackups returns the first of targets that has backups, and its public files. If there are keys, they must open
+// it. If none fits, it asks for another target. It fails instead if --target was given, or if nobody can answer.
 func (a *app) chooseBackups(ctx context.Context, f *recoverFlags, targets []config.Target, keys ...seal.Key) (
 	chosen config.Target, public keyring.Public, err error,
 ) {
@@ -441,7 +445,8 @@ func explainClosed(folder string, err error) error {
 	return hint(err, "If these are your backups: "+takeOverCommand(folder))
 }
 
-// waitForTry implements [getkey.Dialog.Wait].
+// waitForTry tells the user that the vault allows the next try of the password only at until, and waits until then. It
+// implements [getkey.Dialog.Wait].
 func (a *app) waitForTry(ctx context.Context, until time.Time) error {
 	a.note("! The servers cannot reach each other, so they allow one try an hour. coffer tries again at %s.\n"+
 		"  Leave it running, because a new start can cost a try.", until.Format("15:04"))

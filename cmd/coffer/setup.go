@@ -350,7 +350,8 @@ func (a *app) finishSetup(ctx context.Context, m *machine.Machine, f *setupFlags
 }
 
 // startBackups starts the service. answer describes the machine for --json. ready is a text that says how backups
-// begin. It is empty if startBackups has reported a problem of the service. A service that does not start is a gap.
+// begin. It is empty if startBackups has reported a problem of the service. A service that does not start is a gap,
+// unless this machine has no systemd: then ready says how to start it.
 func (a *app) startBackups(
 	ctx context.Context, m *machine.Machine, f *passwordFlags,
 ) (answer setUp, ready string, err error) {

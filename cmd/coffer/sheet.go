@@ -52,6 +52,8 @@ func (p sheetPage) unprintableNote() string {
 // givePage lets the owner print a page, or write it by hand. It returns "" when the owner has typed from the paper, or
 // the value of one of the other choices.
 func (a *app) givePage(ctx context.Context, page sheetPage, other []ask.Choice) (chosen string, err error) {
+	// The steps run in this order: choose a way, show the page, and check a handwritten page. A printed page is checked
+	// on the screen that shows it.
 	choose := func(ctx context.Context) (err error) {
 		choices := append([]ask.Choice{choicePrint, choiceWrite}, other...)
 		chosen, err = a.pick(ctx, page.title, page.why, choices...)
@@ -250,8 +252,8 @@ func stalePageText(reason sheet.Reason) string {
 	return fmt.Sprintf("You need a new recovery sheet, because %s.", reason)
 }
 
-// renewKeyPage is like [app.giveKeyPage] for the key that is in use, and concludes. It also records that this key is on
-// paper. reason says why the old page is stale, and may be empty.
+// renewKeyPage is like [app.giveKeyPage] for the key that is in use, and prints the result. It also adds the paper key
+// to the ways that open the backups. reason says why the old page is stale, and may be empty.
 func (a *app) renewKeyPage(
 	ctx context.Context, m *machine.Machine, reason sheet.Reason, other ...ask.Choice,
 ) (chosen string, err error) {
@@ -288,7 +290,8 @@ func (a *app) renewKeyPage(
 	return "", nil
 }
 
-// giveCardPage is like [app.renewKeyPage] for the present card.
+// giveCardPage lets the owner print the page with card, or write it by hand. It returns "" when the paper is confirmed
+// and recorded, or the value of one of the other choices. reason says why the old page is stale, and may be empty.
 func (a *app) giveCardPage(
 	ctx context.Context, m *machine.Machine, card client.Card, reason sheet.Reason, other ...ask.Choice,
 ) (chosen string, err error) {
@@ -419,8 +422,9 @@ func (a *app) offerSheet(ctx context.Context, before sheet.Reasons) error {
 	return nil
 }
 
-// completeSheet gives the owner the card that a flow has made, if it is not on paper yet. made may be nil. If no page
-// opens the backups then, it also gives the key.
+// completeSheet makes sure that the owner has a page that opens the backups, at the end of a flow. made is the card
+// that the flow has made, or nil. It first gives the owner this card, if it is not on paper yet. If no page opens the
+// backups then, it gives the page with the key, or else the one with the present card.
 func (a *app) completeSheet(ctx context.Context, m *machine.Machine, made *client.Card) (err error) {
 	ask.Settle(ctx)
 
@@ -443,8 +447,9 @@ func (a *app) completeSheet(ctx context.Context, m *machine.Machine, made *clien
 	return err
 }
 
-// recordUsedPage records the page with which the owner has given m its key. found are the targets that she has named or
-// plugged in. It is nil on a machine that was set up before.
+// recordUsedPage records that the owner has the key or card on paper, because she has just used it for a recovery.
+// Otherwise, the status would demand a new sheet. found are the targets that she has named or plugged in. It is nil on
+// a machine that was set up before.
 func recordUsedPage(m *machine.Machine, f *recoverFlags, found []config.Target) error {
 	dir := m.Settings.StateDir
 	switch {

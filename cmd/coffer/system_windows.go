@@ -14,7 +14,8 @@ func takeOverCommand(folder string) string {
 	return fmt.Sprintf(`icacls "%s" /grant "%s:(OI)(CI)F" /T`, folder, userName())
 }
 
-// hideMemory does nothing: Windows keeps no dumps of programs unless an administrator asks for them.
+// hideMemory keeps the key out of crash dumps on other systems. Here it does nothing, because Windows keeps no dumps of
+// programs unless an administrator asks for them.
 func hideMemory() {}
 
 // disableEcho makes the terminal hide what the user types.
@@ -42,5 +43,6 @@ func closeConsole() {
 	_, _, _ = windows.NewLazySystemDLL("kernel32.dll").NewProc("FreeConsole").Call()
 }
 
-// ownSession changes nothing, because the shell starts the browser outside this console.
+// ownSession keeps Ctrl-C from ending the browser that cmd opens. Windows needs no change for this, because its shell
+// starts the browser outside this console.
 func ownSession(*exec.Cmd) {}

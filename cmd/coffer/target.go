@@ -221,7 +221,8 @@ func (a *app) targetEdit(ctx context.Context, m *machine.Machine, args []string)
 	return nil
 }
 
-// chooseBucket returns the bucket with a name. Without a name, it asks if there are several.
+// chooseBucket returns the target with a name, which must be a bucket. Without a name, it takes the only bucket, or
+// asks which one. In a script, the name is required.
 func (a *app) chooseBucket(ctx context.Context, m *machine.Machine, name string) (*machine.Target, error) {
 	var buckets []ask.Choice
 	for _, t := range m.Targets() {

@@ -77,7 +77,8 @@ func isBucket(t config.Target) bool {
 	return at.Kind == config.KindS3
 }
 
-// newTarget makes the settings of a target, and tests a bucket's access key.
+// newTarget makes the settings of the target at location. For a bucket, it tests and stores the access key in the
+// environment, if there is one; see [app.testKeys].
 func (a *app) newTarget(ctx context.Context, location string) (config.Target, error) {
 	t, err := targetAt(location)
 	access, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
@@ -175,6 +176,9 @@ func listTargetChoices(ctx context.Context, need int64) (all []ask.Choice) {
 type acceptTarget func(config.Target) error
 
 // askTarget lets the user choose a target, until accept agrees. It marks disks with less than need bytes as too small.
+//
+// It first shows a list. A disk or a typed address completes the answer. A typed bucket leads to a question for its
+// access key, and a kind of target to a question for its address.
 func (a *app) askTarget(ctx context.Context, question string, need int64, accept acceptTarget) error {
 	var typedBucket *config.Target
 	list := ask.Question{

@@ -58,7 +58,7 @@ func (a *app) answer(v any) error {
 // maxListed limits the lines of a list of problems.
 const maxListed = 100
 
-// list calls note for the first maxListed problems, and then writes how many more there are.
+// list calls note for the first maxListed elements of all, and then writes how many more there are.
 func list[T any](a *app, all []T, note func(T)) {
 	for _, x := range all[:min(len(all), maxListed)] {
 		note(x)

@@ -63,8 +63,9 @@ up. It changes no backup, and leaves no key or settings. It serves the page unti
 	return cmd
 }
 
-// webOrWizard shows a running setup, or the page of the service, or begins the wizard. The wizard is the page that
-// offers the setup and the recovery. With onlyPrint, webOrWizard only prints the link.
+// webOrWizard opens the page of a setup that already runs, or else the page of the service. On a machine that is not
+// set up, it serves the wizard, which is the page that offers the setup and the recovery. The wizard also shows why the
+// service fails, if there is no terminal. With onlyPrint, webOrWizard only prints the link.
 func (a *app) webOrWizard(ctx context.Context, onlyPrint bool) error {
 	links, err := service.SetupLinks(ctx, config.UsualStateDir())
 	if err == nil {
@@ -129,13 +130,15 @@ func (a *app) linksOfService(ctx context.Context) (service.Links, error) {
 	return client.Links(ctx)
 }
 
-// fromIcon reports whether the user has a browser, but sees no output. A desktop writes that output to its log.
+// fromIcon reports whether coffer was probably started by its icon: there is a desktop, but standard output is no
+// terminal. The user then sees no output, and the desktop writes it to its log.
 func (a *app) fromIcon(onlyPrint bool) bool {
 	hasBrowser := service.AtLogin || hasDesktop()
 	return hasBrowser && !onlyPrint && !a.json && !isTerminal(a.out)
 }
 
-// showLink prints a link to the page, and opens the page in a browser unless onlyPrint is set.
+// showLink prints a link to the page, and opens the page in a browser unless onlyPrint is set. After a start by the
+// icon, it prints nothing, because the secret link would go to a log.
 func (a *app) showLink(ctx context.Context, links service.Links, onlyPrint bool) error {
 	if a.fromIcon(onlyPrint) {
 		if err := openPage(ctx, links); err != nil {
@@ -216,8 +219,9 @@ func showFile(ctx context.Context, file string, content []byte) error {
 // launchTime is how long [launch] waits for the failure of a program.
 const launchTime = 5 * time.Second
 
-// launch starts a program that opens something on the desktop. xdg-open may run as long as the browser, so the program
-// neither blocks coffer nor ends with it.
+// launch starts a program that opens something on the desktop. It returns the error of a program that fails within
+// launchTime, and otherwise leaves the program running. xdg-open may run as long as the browser, so it must neither
+// block coffer nor end with it.
 func launch(ctx context.Context, name string, args ...string) error {
 	cmd := exec.Command(name, args...)
 	ownSession(cmd)

@@ -13,8 +13,9 @@ import (
 	"coffer/service"
 )
 
-// serveWizard serves the page of a machine without a service, until the user has left for the backups. After "Only look
-// at my backups", it continues with the page of that visit.
+// serveWizard serves the page that offers the setup and the recovery, and calls show with its links. It returns when
+// the user has left for the page of the service. After "Only look at my backups", the user leaves for the page of that
+// visit instead, and serveWizard waits until the visit ends.
 func (a *app) serveWizard(ctx context.Context, show func(service.Links) error) error {
 	visit := &visitPage{ctx: ctx}
 	err := service.ServeSetup(ctx, service.SetupPage{
@@ -92,7 +93,8 @@ type visitPage struct {
 	links   atomic.Pointer[service.Links] // nil until the page is served
 }
 
-// begin asks for the backups, and starts to serve them. Then it returns [ask.ErrLeave].
+// begin asks for the backups, and serves their page in a goroutine that outlives the flow and ends the visit. It waits
+// until the page is served, and then returns [ask.ErrLeave], which sends the browser there.
 func (v *visitPage) begin(ctx context.Context, a *app) error {
 	m, err := a.lookOnly(ctx)
 	if err != nil {

@@ -105,7 +105,8 @@ func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
 	return d.AskPassword(ctx)
 }
 
-// askWay returns the value of a choice, or a typed line after typedMark. It also finds the vault of a card.
+// askWay asks how the person can open the backups. It returns the value of a choice, or a typed line after typedMark.
+// If the answer is a typed card or the card on the disk, it also finds the vault.
 func (d *Dialog) askWay(ctx context.Context) (string, error) {
 	choices := []ask.Choice{bySheet, byHeirs, byCard}
 	if d.Card != nil {
@@ -232,8 +233,8 @@ func withCompareHint(mistake error) error {
 	return errhint.With(mistake, compareHint)
 }
 
-// askFields asks q until its checks accept the answer. Unless first is empty, it is the text of the first field. After
-// a mistake in the whole answer, askFields asks for all fields.
+// askFields asks q until its checks accept the answer. If first is not empty, the person has already typed the first
+// field, so it asks only for the others. After a mistake in first or in the whole answer, it asks for all fields.
 func (d *Dialog) askFields(ctx context.Context, q ask.Question, first string) error {
 	if first != "" {
 		q.Mistake = q.Fields[0].Check(first)
