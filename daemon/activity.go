@@ -32,8 +32,8 @@ func loadBus(dir string, log *zap.Logger) *bus {
 	return b
 }
 
-// worthKeeping reports whether e belongs in the activity list. A backup does not, if it has neither saved a new or
-// changed file nor left a file out.
+// worthKeeping reports whether e belongs in the activity list. A successful backup belongs there only if it has saved a
+// new or changed file, or has left a file out.
 func worthKeeping(e Event) bool {
 	switch e.Kind {
 	case Saved:
@@ -93,7 +93,8 @@ func (d *Daemon) Activity() []Event {
 	return all
 }
 
-// Note adds an event of another part of the program, such as a restore. The event may have begun or ended a problem.
+// Note publishes an event of another part of the program, such as a restore. It also makes the daemon look for problems
+// at once, because the event may have begun or ended a problem.
 func (d *Daemon) Note(e Event) {
 	d.events.publish(e)
 	d.recheck.send()

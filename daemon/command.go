@@ -21,7 +21,7 @@ type commands struct {
 }
 
 // prepare runs the command Before, unless it ran for another backup that is still running. Call finish when the backup
-// has ended.
+// has ended. The finish of the last running backup runs the command After.
 func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 	if f.config.Before == "" && f.config.After == "" {
 		return func() {}, nil
@@ -56,7 +56,7 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 	}, nil
 }
 
-// after runs the command After. The caller holds commands.mu.
+// after runs the command After, and records its failure for the status. The caller holds commands.mu.
 func (f *folder) after() {
 	fault := f.daemon.runAfterCommand(f.config.Name, owedCommand{f.config.After, f.config.User})
 	f.mu.Lock()
@@ -70,7 +70,8 @@ type owedCommand struct {
 	User  string `json:"user,omitempty"`
 }
 
-// runAfterCommand runs an owed command, even if the service is stopping, and returns why it failed.
+// runAfterCommand runs the command After of a folder, even if the service is stopping. Then it removes the command from
+// the state file, also after a failure. fault is the text of the error, or "".
 func (d *Daemon) runAfterCommand(folder string, o owedCommand) (fault string) {
 	if o.After != "" {
 		if err := d.config.shell(context.WithoutCancel(d.ctx), o.User, o.After); err != nil {
@@ -82,7 +83,8 @@ func (d *Daemon) runAfterCommand(folder string, o owedCommand) (fault string) {
 	return fault
 }
 
-// runOwed runs the commands that are still owed because the service was killed.
+// runOwed starts a goroutine for the commands After that a killed service has not run. Such a command may restart a
+// program that the command Before has stopped. [folder.awaitOwed] waits for the results.
 func (d *Daemon) runOwed() {
 	all := maps.Clone(d.state.contents.Owed) // no other goroutine runs yet
 	d.group.Go(func() error {

@@ -72,7 +72,7 @@ type bus struct {
 	events []Event // the list, the oldest first
 }
 
-// publish records e in the activity list, and sends it to each subscriber that has room for it.
+// publish records e in the activity list if it is worth keeping, and sends it to each subscriber that has room for it.
 func (b *bus) publish(e Event) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

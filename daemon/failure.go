@@ -30,7 +30,8 @@ type failed struct {
 	Found    bool   `json:"found,omitempty"` // it was a [upkeep.Damage]
 }
 
-// add records a failure, and returns the delay before the next attempt.
+// add counts a failure, and replaces the description of the previous failure by that of err. It returns the delay
+// before the next attempt, which doubles with each failure.
 func (f *failed) add(err error) time.Duration {
 	*f = failed{
 		Failures: f.Failures + 1,

@@ -63,7 +63,8 @@ func (f *folder) missing() bool {
 	return plain && f.daemon.config.missing(f.config.Path)
 }
 
-// run watches until ctx is done.
+// run sets up the watches, lets the jobs of the folder begin, and then watches until ctx is done. For a folder that is
+// only scanned, it returns as soon as the jobs may begin.
 func (f *folder) run(ctx context.Context) {
 	// The jobs wait for watched. So no backup begins before the commands that the last service owed have run.
 	f.awaitOwed()
@@ -76,7 +77,8 @@ func (f *folder) run(ctx context.Context) {
 	}
 }
 
-// changed tells the jobs that something may have changed. path is everything if it is unknown.
+// changed tells the jobs of the folder that path may have changed. If the path is unknown, pass the constant
+// everything.
 func (f *folder) changed(path string, op change) {
 	path, op, size := describe(path, op)
 	for _, j := range f.daemon.current.Load().jobs {
@@ -86,7 +88,7 @@ func (f *folder) changed(path string, op change) {
 	}
 }
 
-// overflowed requests a backup, because the system has dropped events.
+// overflowed requests a full scan, because the system has dropped events.
 func (f *folder) overflowed() {
 	f.daemon.metrics.overflows.Inc()
 	f.daemon.log.Warn("events lost, the folder is scanned", zap.String("folder", f.config.Name))

@@ -42,7 +42,8 @@ func (l load) places(path string) []string {
 	return places
 }
 
-// allows reports whether a path may cause a quick backup. Busy files leave half of the limit to their neighbors.
+// allows reports whether the load of a path is low enough for a quick backup. A busy file may use only half of maxLoad,
+// so that the other files in its directory can still cause quick backups.
 func (l load) allows(path string, p pace) bool {
 	var sum float64
 	for _, place := range l.places(path) {

@@ -44,7 +44,7 @@ func newMetrics(d *Daemon, r prometheus.Registerer) *metrics {
 	return m
 }
 
-// results are the last events of backups and tasks.
+// results maps the last event of a backup or task to the label "result" of its counter.
 var results = map[Kind]string{
 	Saved:       "ok",
 	Failed:      "error",
@@ -54,7 +54,7 @@ var results = map[Kind]string{
 	TaskStopped: "stopped",
 }
 
-// ended counts a backup or a task.
+// ended counts the backup or task whose last event is e.
 func (m *metrics) ended(e Event) {
 	result := results[e.Kind]
 	if e.Task != "" {

@@ -40,10 +40,11 @@ const (
 	directory // counts as a change, but not as a file
 )
 
-// describe returns the path whose pace a change follows, and the number of bytes that its backup reads. The logs of a
-// database follow the database. A file that was only renamed counts as small, or backups would lack it while it waits.
+// describe converts an event into the arguments of [changes.add]: the path that waits, the change, and the number of
+// bytes that its backup reads. It corrects op by what is at the path now, because the event may be old.
 //
-// The returned change is op, corrected by what is at the path now.
+// A change of an SQLite log counts as a write to its database. A file that was only renamed gets the size 0. Otherwise,
+// it would wait long, and backups would lack it meanwhile.
 func describe(path string, op change) (string, change, int64) {
 	if database, isLog := osfs.DatabaseOf(path); isLog && op != directory {
 		if info, err := os.Lstat(database); err == nil && info.Mode().IsRegular() {
@@ -68,7 +69,7 @@ func describe(path string, op change) (string, change, int64) {
 	return path, op, info.Size()
 }
 
-// namesOf returns the path that stands for the list of names in a directory, without the files.
+// namesOf returns "dir/.". As a changed path, this stands for the list of names in dir, and not for the files in it.
 func namesOf(dir string) string { return dir + string(filepath.Separator) + "." }
 
 // pace is the recent history of a path, which decides how long the path must be unchanged before a backup saves it.
@@ -159,7 +160,8 @@ func (c *changes) add(path string, op change, size int64, now time.Time) (earlie
 	return earlier
 }
 
-// addRiders lets the next backup look at paths, without causing a backup. Too many paths become everything.
+// addRiders lets the next backup look at paths, without causing a backup. After maxPaths riders, it adds the constant
+// everything instead, so that the next backup is a full scan.
 func (c *changes) addRiders(paths []string) {
 	for _, path := range paths {
 		if len(c.riders) >= maxPaths {
@@ -183,8 +185,11 @@ func (c *changes) withoutStillWaiting(paths []string, began time.Time) []string 
 	})
 }
 
-// dueAt returns from when on backups save a waiting path. This is when the path has been unchanged for its wait, or has
-// rested. A path that keeps changing is due maxWait after its first change, or after its wait if that is longer.
+// dueAt returns from when on backups save a waiting path. The wait of the path is its firstWait, doubled for each
+// backup that it has caused, up to the interval of the scans. The result is the earliest of these times:
+//   - The path has been unchanged for its wait.
+//   - The path has rested: see [pace].
+//   - Its oldest change has waited for maxWait, and for its wait. This limits a path that keeps changing.
 func (c *changes) dueAt(path string, p pace) time.Time {
 	// Unknown changes wait at most maxWait, because they may include a document that the user has just saved.
 	longest := c.scan
@@ -211,7 +216,8 @@ func (c *changes) causesBackupAt(path string, p pace) time.Time {
 }
 
 // quickCause returns the path that was due first, if a backup that begins now is quick: less than maxWait after the
-// last one. The [load] of this path pays for the backup.
+// last one. The caller adds the backup to the [load] of this path. found is false if the backup is not quick, or if no
+// path is due.
 func (c *changes) quickCause(now time.Time) (cause string, found bool) {
 	if !now.Before(c.load.last.Add(c.maxWait)) {
 		return "", false
@@ -236,7 +242,8 @@ func earliest(a, b time.Time) time.Time {
 	return a
 }
 
-// due returns when the next path needs a backup, or the zero time if no path waits.
+// due returns when the next path needs a backup, or the zero time if no path waits. It also stores the result in
+// planned, with which [changes.add] compares new changes.
 func (c *changes) due() time.Time {
 	c.planned = time.Time{}
 	for path, p := range c.waiting {
@@ -260,7 +267,8 @@ func (c *changes) needsScan() bool {
 	return rides || waits
 }
 
-// lastRemoval returns the time of the last removal that a backup saves if it begins now, or the zero time.
+// lastRemoval looks at the removed paths that a backup saves if it begins now. It returns the time of their newest
+// change, or the zero time if there are none.
 func (c *changes) lastRemoval(now time.Time) (last time.Time) {
 	for path, p := range c.waiting {
 		if p.wasRemoved && p.last.After(last) && c.joins(path, now) {
@@ -271,7 +279,8 @@ func (c *changes) lastRemoval(now time.Time) (last time.Time) {
 }
 
 // take removes and returns the changes that a backup saves if it begins now, and the riders that it looks at. A full
-// scan saves all changes.
+// scan saves all changes. take also charges a quick backup to the [load], and doubles the wait of the paths that are
+// due.
 func (c *changes) take(now time.Time, full bool) (taken changes, riders []string) {
 	// Forget the paces of the saved paths that have rested.
 	maps.DeleteFunc(c.saved, func(_ string, p pace) bool { return !now.Before(p.rested()) })
@@ -335,7 +344,7 @@ func (c *changes) oldest() (first time.Time) {
 	return first
 }
 
-// waitingSince counts the paths with a change that is not later than t.
+// waitingSince counts the paths that have been waiting since t or longer.
 func (c *changes) waitingSince(t time.Time) (n int) {
 	for _, p := range c.waiting {
 		if !p.first.After(t) {

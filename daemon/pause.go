@@ -35,6 +35,7 @@ func (d *Daemon) Resume() {
 	d.wakeAll()
 }
 
+// setPause sets the end of the pause, saves it, and publishes e. end is a time on [Daemon.clock], untilResumed, or 0.
 func (d *Daemon) setPause(end time.Duration, e Event) {
 	d.pauseEnd.Store(int64(end))
 	d.state.save()

@@ -9,8 +9,10 @@ type ping struct {
 	saved time.Time // of the newest backup of the folder
 }
 
-// pingMonitors sends each folder's own verdict to its monitor, if the verdict or the newest backup is not yet in
-// pinged. A pending verdict is not sent, so the monitor raises its alarm if that verdict lasts.
+// pingMonitors sends the verdict of each folder to its monitor, such as healthchecks.io. pinged has the last ping of
+// each folder, and is updated. A folder sends a ping only if its verdict or its newest backup has changed.
+//
+// A pending verdict is not sent, so the monitor raises its alarm if that verdict lasts.
 func (d *Daemon) pingMonitors(st *Status, pinged map[string]ping) {
 	for _, f := range st.Folders {
 		own := st.forFolder(f)

@@ -78,7 +78,7 @@ func planFor(m *machine.Machine) plan {
 }
 
 // fileOf returns the path of the log if it is a file. Backups must leave it out: each backup writes to the log, and
-// this change would cause the next backup.
+// this change would cause the next backup. The result has one path, or none. Only Linux can tell the path.
 func fileOf(log *os.File) []string {
 	info, err := log.Stat()
 	if err != nil || !info.Mode().IsRegular() {

@@ -312,7 +312,8 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 	return all
 }
 
-// busyProblem reports a database that has had no sound backup for a long time.
+// busyProblem reports a database that has changed during each backup for a long time, so that no recent copy is known
+// to be sound.
 func busyProblem(f *FolderStatus, now time.Time) Problem {
 	p := Problem{
 		Kind:    "busy",
@@ -337,7 +338,8 @@ func busyProblem(f *FolderStatus, now time.Time) Problem {
 	return p
 }
 
-// unwatched reports the folders that are not watched completely. They usually have the same cause.
+// unwatched returns one problem for all folders whose watches are limited or have failed, because they usually have the
+// same cause. It ignores missing folders, which have their own problem.
 func unwatched(folders []FolderStatus) []Problem {
 	folders = slices.DeleteFunc(slices.Clone(folders), func(f FolderStatus) bool {
 		incomplete := f.Watch.Mode == "limited" || f.Watch.Mode == "failed"
@@ -487,8 +489,9 @@ func (s *state) updateProblems(
 	return news, !maps.Equal(before, all)
 }
 
-// lasting returns the problems that the status shows, and sets Since. A problem is shown once it has lasted for After.
-// A problem with a known cause is shown at once, because it does not go away by itself.
+// lasting returns those of the found problems that the status shows, and sets their Since. A problem is shown once it
+// has lasted for its After. A problem with a known cause is shown at once, because it does not go away by itself. now
+// is on [Daemon.clock].
 func (s *state) lasting(found []Problem, now time.Duration) (all []Problem) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -108,7 +108,8 @@ func (c *contents) target(name string) *targetRecord {
 	return t
 }
 
-// forgetReplaced forgets the record of another target that had the same name.
+// forgetReplaced clears the record with the name of t if it belongs to another disk or address. So a new target does
+// not inherit the results of an earlier target with the same name.
 func (s *state) forgetReplaced(t targetPlan) {
 	place := strings.TrimSpace(t.Disk + " " + t.Address)
 	s.read(func(c *contents) {
@@ -156,7 +157,8 @@ func (s *state) write() {
 	s.fault = err
 }
 
-// stamp updates the values that change all the time: the clock, the pause and the disks.
+// stamp copies the values that change all the time into c, before each write of the state file: the clock, the pause,
+// and the free space and last presence of each disk.
 func (d *Daemon) stamp(c *contents) {
 	c.Written = d.config.clocks()
 	c.Clock = d.clock()

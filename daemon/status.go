@@ -350,7 +350,7 @@ func mountCommand(device string) string {
 	return "sudo systemd-mount " + device
 }
 
-// hint says how to make the disk available.
+// hint says how to make a target available that is not here: its disk is not mounted, or its folder is missing.
 func (t *TargetStatus) hint() string {
 	if t.Mount != "" {
 		return "Mount it: " + t.Mount
@@ -397,7 +397,7 @@ func (t TargetStatus) Presence() string {
 }
 
 // CheckRound says in words how long the checks take to read all data of the target: its backups, and objectBytes of the
-// S3 endpoint. There is no plan if the target has no backups, or if one of its tasks fails.
+// S3 endpoint. It returns false if the target has no backups, or if one of its tasks fails.
 func (s TargetStatus) CheckRound(settings config.Maintenance, t config.Target, objectBytes int64) (string, bool) {
 	failing := slices.ContainsFunc(s.Tasks, func(task TaskStatus) bool { return task.Error != "" })
 	if s.Used == 0 || failing {

@@ -75,7 +75,8 @@ func (d *Daemon) watchConditions() error {
 	}
 }
 
-// lookAtPower finds out whether backups over the network must wait.
+// lookAtPower stores in holdReason why backups over the network must wait, such as a low battery, or "". It asks the
+// system only if m has a target on the network.
 func (d *Daemon) lookAtPower(m *machine.Machine) {
 	why := ""
 	if slices.ContainsFunc(m.Settings.Targets, func(t config.Target) bool { return t.URL != "" }) {

@@ -67,7 +67,8 @@ var realSystem = system{
 	ping:       (*notify.Notifier).Ping,
 }
 
-// missing reports whether path does not exist. It does not ask a network disk, which may hang.
+// missing reports whether path does not exist. For a path on a network disk, it returns false without a look, because
+// the disk may hang.
 func missing(path string) bool {
 	if config.OnShare(path) {
 		return false

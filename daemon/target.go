@@ -98,8 +98,8 @@ func (t *target) isHere() bool {
 // isSecondEntry reports whether t only makes the first backups with a new key for another target. See [targetPlan.Of].
 func (t *target) isSecondEntry() bool { return t.config.Of != "" }
 
-// primary returns t, unless t is the second entry that a target has during a change of the key. Then it returns that
-// target. See [targetPlan.Of].
+// primary returns the target for which t is the second entry (see [targetPlan.Of]). Any other target is its own
+// primary.
 func (t *target) primary() *target {
 	first := find(t.daemon.current.Load().targets, func(x *target) bool { return x.config.Name == t.config.Of })
 	return cmp.Or(first, t)
@@ -198,8 +198,9 @@ func (t *target) suspectDataLoss() {
 	t.suspectedAt = time.Now()
 }
 
-// lostData backs up all folders again, because each may have had files in the lost packs. It also notifies the user,
-// unless a person has asked for the backup (byHand), because "coffer backup" prints its own warning.
+// lostData is called after a backup has found that the target has lost packs. It backs up all folders again, because
+// each may have had files in these packs. It also notifies the user, unless a person has asked for the backup (byHand),
+// because "coffer backup" prints its own warning.
 func (t *target) lostData(byHand bool) {
 	if !byHand {
 		const text = "%q has lost data. coffer saves your files again, but older backups may be damaged: " +
@@ -209,14 +210,16 @@ func (t *target) lostData(byHand bool) {
 	t.catchUp(0)
 }
 
+// lastSuspicion returns when [target.suspectDataLoss] was last called, or the zero time.
 func (t *target) lastSuspicion() time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return t.suspectedAt
 }
 
-// checkPrograms checks the restore programs on a disk or in a folder, which someone may have changed. It works in the
-// background, even during a pause. Until it ends, the disk is not safe to remove.
+// checkPrograms checks the copies of coffer-restore on a disk or in a folder, which someone may have changed. It
+// replaces those that differ, and tells the user. It works in the background, even during a pause. Until it ends, the
+// disk is not safe to remove.
 func (t *target) checkPrograms() {
 	if t.config.Network || t.isSecondEntry() || !t.isHere() {
 		return
@@ -302,8 +305,9 @@ func (t *target) noticeLostBackups() {
 	}
 }
 
-// setPresent records whether the folder of the target exists. The system does not report this, so
-// [Daemon.watchConditions] looks regularly for a missing folder.
+// setPresent records whether the folder of the target exists, and publishes a change. When the folder is back, the
+// backups resume. It does nothing for a disk. The system sends no event for a folder, so [Daemon.watchConditions] looks
+// regularly for a missing one.
 func (t *target) setPresent(here bool) {
 	t.mu.Lock()
 	changed := t.config.Disk == "" && t.here != here
@@ -353,8 +357,9 @@ func (t *target) updateMounted(disks []disk.Disk) bool {
 	return true
 }
 
-// appeared reports whether the disk was plugged in since the last call, and is not mounted yet. A disk that was
-// mounted before is not reported, because its owner has unmounted it.
+// appeared reports whether the disk was plugged in since the last call, and is not mounted yet. Call it after
+// [target.updateMounted], which marks a mounted disk as connected. So a disk that its owner unmounts later is not
+// reported.
 func (t *target) appeared() bool {
 	connected := t.daemon.config.device(t.config.Disk) != ""
 	t.mu.Lock()
@@ -386,7 +391,8 @@ func (t *target) mount() {
 // isOwnDisk reports whether d is the target's disk.
 func (t *target) isOwnDisk(d disk.Disk) bool { return strings.EqualFold(d.UUID, t.config.Disk) }
 
-// beginWork is [target.beginUse] for a backup or a task. It asks the user to keep a new disk plugged in.
+// beginWork is [target.beginUse] for a backup or a task. If the user has just plugged the disk in, it asks her once to
+// keep it plugged in.
 func (t *target) beginWork() (done func()) {
 	done = t.beginUse()
 	t.mu.Lock()
@@ -399,7 +405,8 @@ func (t *target) beginWork() (done func()) {
 	return done
 }
 
-// beginUse counts a user of the target. The caller calls done at the end. The last done flushes the disk.
+// beginUse marks the target as in use, so that its disk is not called safe to remove. The caller calls done at the end.
+// The last done flushes the disk.
 func (t *target) beginUse() (done func()) {
 	t.mu.Lock()
 	t.working++
@@ -475,7 +482,8 @@ func (t *target) usedByOthers() bool {
 	return held
 }
 
-// savedSince returns whether every folder was saved at the target since then, also by its second entry.
+// savedSince reports whether each folder that exists has a backup at the target that began at the time then or later.
+// While the key is replaced, the second entry of the target needs such backups, too.
 func (t *target) savedSince(then time.Time) bool {
 	return !slices.ContainsFunc(t.daemon.current.Load().jobs, func(j *job) bool {
 		return j.target.primary() == t && j.saved().Before(then) && !j.folder.missing()

@@ -38,7 +38,8 @@ type taskRecord struct {
 // repeats reports whether the next run examines a damaged part again. Such runs alternate with those of new parts.
 func (r *taskRecord) repeats() bool { return len(r.Bad) > 0 && !r.Again }
 
-// next returns the part for the next run.
+// next returns the part of the data for the next run: a damaged part, or a new one. A new part has no Width, so the
+// task chooses it.
 func (r *taskRecord) next() upkeep.Part {
 	if r.repeats() {
 		return r.Bad[0]
@@ -74,7 +75,8 @@ func (t *target) tasks() []upkeep.Task {
 	return t.daemon.current.Load().tasks
 }
 
-// record returns the record of a task. It plans a new task, and one whose interval has become shorter.
+// record returns the record of a task. It also sets when the task is due, if the task is new or the settings have
+// shortened its interval.
 func (t *target) record(task upkeep.Task) (r taskRecord) {
 	t.daemon.state.read(func(c *contents) {
 		all := c.target(t.config.Name).Tasks
@@ -129,7 +131,8 @@ func (t *target) tasksWait() bool {
 	return early && (t.config.Disk == "" || t.backsUp(0))
 }
 
-// dueTask returns the first task that is due within a time. due is false if there is none, or if tasks cannot run now.
+// dueTask returns the first task that is due within a time. due is false if there is none. It is also false while the
+// target is away, and while backups are paused or held.
 func (t *target) dueTask(within time.Duration) (next upkeep.Task, due bool) {
 	for _, task := range t.tasks() {
 		if t.record(task).Due <= t.daemon.clock()+within {
@@ -213,8 +216,9 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	t.daemon.events.publish(e)
 }
 
-// takeTurn reports whether a due task may run now. If so, the caller calls release afterwards. Prunes and checks take
-// turns, because they need much memory. After turnPatience, a task runs without the turn.
+// takeTurn reports whether a due task may run now. If so, the caller calls release afterwards. Only one prune or check
+// runs at a time, at any target, because they need much memory. takeTurn does not block, so the caller asks again
+// later. After turnPatience, a task runs without the turn.
 func (t *target) takeTurn(task upkeep.Task) (release func(), ok bool) {
 	if task.TakeTurn == nil {
 		return func() {}, true
@@ -238,7 +242,8 @@ func (t *target) takeTurn(task upkeep.Task) (release func(), ok bool) {
 	if first {
 		t.daemon.log.Info("task waits for its turn", zap.String("task", task.Name), zap.String("target", t.config.Name))
 
-		// The end of a use tells the user that she can unplug the disk.
+		// A task that waits does not need the disk. This empty use calls [target.endUse], which tells the user that
+		// she can unplug it.
 		done := t.beginUse()
 		done()
 	}

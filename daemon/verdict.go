@@ -95,7 +95,8 @@ func (st Status) forFolder(f FolderStatus) *Status {
 	return &st
 }
 
-// busyHeadline describes the running backup with the most time left. busy is false if no backup is worth a mention.
+// busyHeadline describes the running backup with the most time left. It ignores automatic backups that have run for
+// less than shortTurn. busy is false if there is no other.
 func busyHeadline(st *Status, now time.Time) (h Headline, busy bool) {
 	longest := time.Duration(-1)
 	for _, t := range st.Targets {
@@ -112,7 +113,8 @@ func busyHeadline(st *Status, now time.Time) (h Headline, busy bool) {
 	return h, longest >= 0
 }
 
-// progressHeadline returns, for example, "Backing up: 12 of 84 GB, 24 minutes left".
+// progressHeadline describes a running backup, as in "Backing up: 12 of 84 GB, 24 minutes left". left is the estimated
+// time until its end, or 0 if this is unknown.
 func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Duration) {
 	p := b.Progress
 	if p == nil || p.AllBytes == 0 {
@@ -131,7 +133,7 @@ func progressHeadline(b BackupStatus, now time.Time) (h Headline, left time.Dura
 }
 
 // restingHeadline describes a service that is not backing up. Everything is backed up if each folder is up to date at
-// one target, and no target fails.
+// one target, no target fails, and no file was left out because another program has locked it.
 func restingHeadline(st *Status, now time.Time) Headline {
 	var oldest time.Time // among the newest backups of each folder
 	inUse := 0
@@ -265,7 +267,8 @@ func waitingHeadline(st *Status, folder string, now time.Time) Headline {
 	return h
 }
 
-// filesWaiting returns, for example, "14 files are".
+// filesWaiting returns the subject of a sentence about the changes that wait for a target, such as "14 files are". If
+// their number is unknown or 0, it returns "Changes are".
 func filesWaiting(t *TargetStatus) string {
 	sum, unknown := 0, false
 	for _, b := range t.Backups {

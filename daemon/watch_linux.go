@@ -60,7 +60,8 @@ type mounts struct {
 	table map[string]string
 }
 
-// readMounts returns the mounts that matter for the folder at root. It does not access the folder.
+// readMounts returns the mounts above, at and below root, without those that the folder excludes. It does not access
+// the folder.
 func (w *watcher) readMounts(root string) *mounts {
 	table := disk.MountsAround(root)
 	maps.DeleteFunc(table, func(point, _ string) bool {
@@ -181,7 +182,8 @@ func (w *watcher) findMounts() {
 	}
 }
 
-// open finds the root and creates the inotify instance, unless it exists.
+// open sets root, onlyFile and device from the path of the folder. It also creates the inotify instance, unless it
+// exists. The caller holds mu.
 func (w *watcher) open() error {
 	info, err := os.Stat(w.folder.config.Path)
 	if err != nil {
@@ -218,6 +220,8 @@ func (w *watcher) open() error {
 			w.trouble.send()
 		}
 	}(w.fs.Errors)
+
+	// Wake the method run, so that it receives the events of the new instance.
 	w.trouble.send()
 	return nil
 }
@@ -232,7 +236,7 @@ func (w *watcher) close() {
 	clear(w.paths)
 }
 
-// report updates the status. The caller holds mu.
+// report sets the [WatchStatus] of the folder. err is the reason why watching has failed, or nil. The caller holds mu.
 func (w *watcher) report(err error) {
 	st := WatchStatus{Mode: "watching", Directories: len(w.dirs)}
 	switch {
@@ -292,8 +296,8 @@ func (w *watcher) run(ctx context.Context) {
 	}
 }
 
-// ended closes an inotify instance that has failed, if it is still in use. The next scan creates
-// another one.
+// ended is called when the channel events of an inotify instance was closed. If the watcher still uses this instance,
+// it has failed. Then ended removes it, and requests a full scan, which creates another one.
 func (w *watcher) ended(events <-chan fsnotify.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -356,8 +360,9 @@ func (w *watcher) handle(e fsnotify.Event) {
 	w.folder.changed(path, directory)
 }
 
-// rewatch makes the watches at and below path match the directories that are there now. It asks the disk, because
-// the event may be old. empty says that the earlier directory had no entries.
+// rewatch makes the watches at and below path match the directories that are there now. It asks the disk, because the
+// event may be old. empty means that the directory at path was deleted, and so had no watches below it. This saves a
+// search through all watches.
 func (w *watcher) rewatch(path string, empty bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

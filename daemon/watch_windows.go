@@ -35,7 +35,10 @@ func (w *watcher) sync() {
 	if w.ended {
 		return
 	}
-	defer w.stop() // after the new watch has begun, so that no change falls in between
+
+	// defer evaluates w.stop now, so this stops the old watch. It does so after the new watch has begun, so that no
+	// change falls in between.
+	defer w.stop()
 	w.stop = func() {}
 
 	t, err := watchTree(w.folder.config.Path)
@@ -151,7 +154,7 @@ type treeWatch struct {
 	cancelled bool
 }
 
-// watchTree makes the first request for the folder or file at path.
+// watchTree opens the folder or file at path, and asks Windows to record its changes. [watcher.read] receives them.
 func watchTree(path string) (*treeWatch, error) {
 	info, err := os.Stat(path)
 	if err != nil {

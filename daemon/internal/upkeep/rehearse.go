@@ -29,7 +29,7 @@ import (
 // Limits of one rehearsal.
 const (
 	maxFiles = 20       // of each folder
-	maxTries = 400      // number of calls of descend, which may find no file
+	maxTries = 400      // number of calls of randomFile, which may find no file
 	maxBytes = 32 << 20 // for each folder; larger files are skipped
 )
 
@@ -110,7 +110,9 @@ func presentBackups(repo *backup.Repo, all []*snapshot.Snapshot, host string) ma
 	return present
 }
 
-// rehearseDump loads a dump into an empty server. If no such server can be started, the result says why.
+// rehearseDump loads the database dump in s into an empty server, and returns a line for the result of the task. If the
+// server refuses the dump, the error is a [Damage]. If no such server can be started, the line says why, and there is
+// no error.
 func rehearseDump(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, server apps.Server) (string, error) {
 	file, err := repo.ReadFile(ctx, s, s.File())
 	if err != nil {

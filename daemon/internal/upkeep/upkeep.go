@@ -100,7 +100,8 @@ func Tasks(m *machine.Machine) (all []Task) {
 	return all
 }
 
-// withoutParts returns the work of a task that has no parts. [forEachRepo] explains the steps.
+// withoutParts returns the work of a task that does not divide the data into parts. The work calls [forEachRepo] with
+// the steps inUse and others.
 func withoutParts(inUse, others step) work {
 	return func(ctx context.Context, _ *machine.Target, repos []*machine.Repository, _ Part) (Result, error) {
 		text, err := forEachRepo(ctx, repos, inUse, others)
@@ -122,7 +123,8 @@ func forEachRepo(ctx context.Context, repos []*machine.Repository, inUse, others
 			_, stepErr = others(ctx, r.Repo)
 		}
 
-		// A failed check would be repeated, so the other repositories would never get to their next part.
+		// A newer format in the repository of a replaced key is no failure. Otherwise, the check of this part would be
+		// repeated, and the other repositories would never get to their next part.
 		if r.Retired() && errors.Is(stepErr, report.ErrVersion) {
 			result += "; the backups with an old key need a newer coffer"
 			continue
@@ -148,7 +150,8 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		}
 		r, err := repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep, Source: folder.Name, Pins: pins})
 		if err != nil {
-			// A thief can cause this error, so it must not end the object locks.
+			// The prune below usually extends the object locks. A thief can cause this error, so extend them here.
+			// Otherwise, he could let them expire.
 			relockErr := repo.Relock(ctx)
 			return "", fmt.Errorf("forgetting old backups of %s: %w", folder.Name, cmp.Or(relockErr, err))
 		}
@@ -157,7 +160,8 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 
 	r, err := repo.Prune(ctx, maintenance.PruneOptions{SpareDeleted: true})
 	if errors.Is(err, maintenance.ErrDeleted) {
-		// The status reports the deletion itself.
+		// Another machine has deleted backups of this one, and the prune spares their data. The task has not failed,
+		// because the status already reports the deletion.
 		return err.Error(), nil
 	}
 	if errors.Is(err, snapshot.ErrRollback) || errors.Is(err, snapshot.ErrBadSnapshot) {
