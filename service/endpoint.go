@@ -124,8 +124,9 @@ func (runner *endpointRunner) epoch(e *endpoint) objects.Epoch {
 	}
 }
 
-// lockScope identifies the state folder until the machine restarts; "" if this is impossible. Only one service can use
-// the folder at a time. A copy of the folder and a clone of the machine have another scope.
+// lockScope returns a text that identifies the state folder until the machine restarts, or "" if the system cannot
+// tell. Only one service can use the folder at a time, so a claim with the same scope comes from an endpoint that has
+// ended. A copy of the folder and a clone of the machine have another scope.
 func lockScope(stateDir string) string {
 	folder, statErr := osfs.Stat(stateDir)
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
@@ -212,7 +213,7 @@ func (runner *endpointRunner) start(
 	return err
 }
 
-// hostOf returns the host name at which coffer looks for the endpoint.
+// hostOf returns the host name in the address at which the endpoint listens.
 func hostOf(c config.S3) string {
 	host, _, _ := net.SplitHostPort(c.Listen) // the settings are checked
 	return host
@@ -275,8 +276,10 @@ func (runner *endpointRunner) run(ctx context.Context) (err error) {
 	return err
 }
 
-// serve serves e until ctx is done, and runs the mover meanwhile. Then it waits for running requests, and ends the
-// claim of e.
+// serve serves e until ctx is done, and runs the mover meanwhile. Then it stops the parts in this order: the HTTP
+// server with its running requests, the mover, and the store in e.Run. At last, it ends the claim of e.
+//
+// It returns early if [mover.rekeyEmpty] has replaced e by an endpoint with the newest key.
 func (runner *endpointRunner) serve(ctx context.Context, e *endpoint) error {
 	defer e.target.Hold()() // a program may store an object at any time
 
@@ -350,7 +353,7 @@ func (runner *endpointRunner) url() string {
 	return e.settings.URL()
 }
 
-// listen tries to open the port of the endpoint.
+// listen tries to open the port of the endpoint, and records the result for the status.
 func (e *endpoint) listen(ctx context.Context) ([]net.Listener, error) {
 	all, err := listenOn(e.settings.Listen)(ctx)
 	e.health.notePort(err)

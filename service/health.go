@@ -54,7 +54,8 @@ func (h *health) port() (tried bool, err error) {
 	return h.tried, h.portError
 }
 
-// noteRequest records the result of a program's request.
+// noteRequest records the result of a program's request. If a write has failed although the target answers, for example
+// on a full disk, only a successful write ends this failure.
 func (h *health) noteRequest(r proxy.Result) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -182,7 +183,8 @@ func (runner *endpointRunner) health() *daemon.EndpointHealth {
 	return &s
 }
 
-// testEndpoint serves [Client.TestEndpoint].
+// testEndpoint serves [Client.TestEndpoint]. It waits until the endpoint listens, stores and reads a test object at its
+// target, and confirms its claim there.
 func (runner *endpointRunner) testEndpoint(ctx context.Context) error {
 	e, err := runner.listening(ctx)
 	if err != nil {
@@ -200,7 +202,8 @@ func (runner *endpointRunner) testEndpoint(ctx context.Context) error {
 	return err
 }
 
-// listening waits until the endpoint with the newest settings has opened its port.
+// listening waits until the endpoint with the newest settings has tried to open its port. It returns an error if this
+// has failed, if the endpoint is off, or if its settings have a fault.
 func (runner *endpointRunner) listening(ctx context.Context) (*endpoint, error) {
 	for {
 		runner.mu.Lock()

@@ -75,8 +75,10 @@ func removeLogin(ctx context.Context) error {
 	return nil
 }
 
-// Outdated reports false, because the service runs this program, and not a copy.
+// Outdated reports whether the service runs an old copy of this program. Only Windows installs such a copy, so the
+// result is always false here.
 func Outdated() bool { return false }
 
-// inBackground changes nothing, because launchd sets the priority.
+// inBackground gives the process of the service a low priority on Windows. Here it does nothing, because launchd sets
+// the priority.
 func inBackground(*exec.Cmd) {}

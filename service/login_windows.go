@@ -80,6 +80,7 @@ func Outdated() bool {
 	return err != nil || missing != nil || this.ModTime().After(copied.ModTime())
 }
 
+// executable returns the path and the metadata of the running program.
 func executable() (path string, info fs.FileInfo, err error) {
 	path, err = os.Executable()
 	if err != nil {

@@ -67,7 +67,8 @@ type exitError struct {
 
 func (e *exitError) Unwrap() error { return e.error }
 
-// start reads the command line, and does what it says.
+// start reads the command line. It runs the service until it stops, unless a flag asks only for the version or for the
+// notification of a failure.
 func start(ctx context.Context, args []string, flows func(file string) []ask.Offer) error {
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP) // as early as possible, because an unhandled SIGHUP stops the process

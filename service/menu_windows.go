@@ -41,6 +41,7 @@ var (
 	idPersistFile  = systemID(0x0000010b)
 )
 
+// systemID returns the GUID {n-0000-0000-C000-000000000046}. The basic classes and interfaces of COM differ only in n.
 func systemID(n uint32) *windows.GUID {
 	return &windows.GUID{Data1: n, Data4: [8]byte{0xc0, 0, 0, 0, 0, 0, 0, 0x46}}
 }
@@ -61,7 +62,7 @@ const (
 // comObject is an interface of a COM object.
 type comObject struct{ methods *[setPath + 1]uintptr }
 
-// call calls a method.
+// call calls the method at a position in the table of the interface.
 //
 //go:uintptrescapes
 func (o *comObject) call(method int, args ...uintptr) error {
@@ -69,7 +70,8 @@ func (o *comObject) call(method int, args ...uintptr) error {
 	return comError(result)
 }
 
-// callWith calls a method whose first argument is a text.
+// callWith calls a method whose first argument is a text. more is its second argument, which a method with only one
+// argument ignores.
 func (o *comObject) callWith(method int, text string, more uintptr) error {
 	wide, err := windows.UTF16PtrFromString(text)
 	if err != nil {

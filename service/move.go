@@ -73,7 +73,8 @@ func newMover(s *service) *mover {
 	return &mover{service: s, woken: make(chan struct{}, 1), erased: make(map[seal.ID]time.Time), stop: func() {}}
 }
 
-// wake makes the mover look for work.
+// wake makes the mover look for work. The status says Running at once, so that a client does not take the move for
+// finished before it has begun.
 func (v *mover) wake() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -304,9 +305,11 @@ func (v *mover) rekeyEmpty(ctx context.Context, e *endpoint) (switched bool) {
 	return v.attempt(limited, e) == errSwitched
 }
 
-// run does the work for an endpoint until ctx is done. It repeats what has failed.
+// run calls [mover.attempt] for an endpoint until ctx is done: at the start, after each wake, and regularly. So it also
+// repeats what has failed.
 func (v *mover) run(ctx context.Context, e *endpoint) {
 	for ctx.Err() == nil {
+		// The following attempt also serves a wake that is pending.
 		select {
 		case <-v.woken:
 		default:
@@ -326,7 +329,8 @@ func (v *mover) run(ctx context.Context, e *endpoint) {
 	}
 }
 
-// attempt runs the next steps, and records their result in the status.
+// attempt runs [mover.advance] once, and records its result in the status. [mover.cancel] can interrupt it through
+// v.stop.
 func (v *mover) attempt(ctx context.Context, e *endpoint) error {
 	v.working.Lock()
 	defer v.working.Unlock()
@@ -395,8 +399,8 @@ func (v *mover) advance(ctx context.Context, e *endpoint) error {
 	return v.switchEndpoint(ctx, e)
 }
 
-// switchEndpoint starts an endpoint at the new location, by reloading the settings, and returns errSwitched. If the
-// objects have not moved, it lets programs write again.
+// switchEndpoint asks the target whether the objects of e have moved. If so, it starts an endpoint at the new location,
+// by reloading the settings, and returns errSwitched. Otherwise, it lets programs write to e again, and returns nil.
 func (v *mover) switchEndpoint(ctx context.Context, e *endpoint) error {
 	// The settings of e may lack the new target.
 	t, err := v.service.Machine().Target(e.target.Name)
@@ -472,7 +476,9 @@ func (v *mover) progress(p objects.Progress) {
 	})
 }
 
-// clearDestination makes sure that a repository at the target t has no S3 objects, except for copies of those of e.
+// clearDestination prepares a repository at the target t for the copies of the objects of e. It fails if t has other
+// objects in use. It deletes the files that earlier moves have left, but keeps the copies that this move has already
+// made.
 func (v *mover) clearDestination(ctx context.Context, e *endpoint, t *machine.Target, repository seal.ID) error {
 	if err := checkUnused(ctx, e, t); err != nil {
 		return err
@@ -515,8 +521,9 @@ func (v *mover) eraseLeftovers(ctx context.Context, e *endpoint, targets ...*mac
 	return errors.Join(failures...)
 }
 
-// erase deletes the leftover S3 objects of a repository at the target t, if their claim proves that they are not
-// needed. Then it removes the mark of the leftover, also if the objects are in use.
+// erase deletes the leftover S3 objects of a repository at the target t, unless their claim says that they are in use.
+// In both cases, it removes the mark Leftover from the state of t, on a cloud drive only in a later call. It does
+// nothing while the objects of e are damaged.
 func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repository seal.ID) error {
 	// If the location of the endpoint has failed since the move, the old files are the only ones.
 	check := func(ctx context.Context, s *objects.Store) error { return s.CheckSound(ctx) }
@@ -547,7 +554,8 @@ func (v *mover) erase(ctx context.Context, e *endpoint, t *machine.Target, repos
 	return t.Update(func(s *machine.State) { s.Leftover = seal.ID{} })
 }
 
-// problems returns what the user should know about a move.
+// problems reports a move that is copying, or that has stopped with an error. If the endpoint of another machine has
+// caused the error, [endpointRunner.problems] reports that instead, unless the objects may have moved.
 func (v *mover) problems(e *endpoint) []daemon.Problem {
 	// An empty update reads the status.
 	status := v.update(func(*MoveStatus) {})

@@ -41,7 +41,8 @@ func (runner *endpointRunner) endpointAt(target string) *endpoint {
 	return nil
 }
 
-// Size implements [machine.Objects].
+// Size implements [machine.Objects]. It returns the bytes of all S3 objects at a target, or 0 if the endpoint of this
+// machine does not use the target.
 func (runner *endpointRunner) Size(ctx context.Context, target string) (int64, error) {
 	e := runner.endpointAt(target)
 	if e == nil {
@@ -56,7 +57,7 @@ func (runner *endpointRunner) Size(ctx context.Context, target string) (int64, e
 	return read.Bytes, err
 }
 
-// Read implements [machine.Objects].
+// Read implements [machine.Objects]. It reads and verifies the selected S3 objects at a target, for the regular check.
 func (runner *endpointRunner) Read(
 	ctx context.Context, target string, selects func(uint32) bool,
 ) (machine.ObjectsRead, error) {

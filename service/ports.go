@@ -69,7 +69,7 @@ func (p *ports) check(server string) error {
 	return p.taken[server]
 }
 
-// problems returns what the user should know.
+// problems returns one problem that names all servers without a port, or nil.
 func (p *ports) problems() []daemon.Problem {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -98,7 +98,8 @@ func (s *service) ReloadSettings() daemon.Configured {
 	return daemon.Configured{}
 }
 
-// reload gives the daemon the new settings.
+// reload reads the settings file, and gives the daemon the new settings. If the state folder or the control socket has
+// changed, all parts start again instead.
 func (s *service) reload() error {
 	m := s.Machine()
 	next, err := config.LoadUser(m.File)

@@ -76,7 +76,8 @@ func ServeSetup(ctx context.Context, p SetupPage) error {
 	return ctx.Err()
 }
 
-// serve is [ServeSetup] for the process that has the lock.
+// serve is [ServeSetup] for the process that has the lock. It serves the page, and a socket at which later processes
+// ask for links. Both stop when the page is no longer needed, or after an error.
 func (p SetupPage) serve(ctx context.Context) error {
 	socket := filepath.Join(p.StateDir, setupSocket)
 	control, err := listenAt(socket)

@@ -85,7 +85,8 @@ func sharing(secret []byte) (*tls.Config, error) {
 			PrivateKey: key}}, MinVersion: tls.VersionTLS13}, nil
 }
 
-// peer returns this user, because only this user knows the secret.
+// peer returns the user ID of the client of the control socket. This is always the user of this process, because the
+// TLS handshake has proved that the client knows the secret.
 func peer(net.Conn) (uid uint32, err error) { return uint32(os.Geteuid()), nil }
 
 // nobodyListens reports whether err means that there is no service.

@@ -30,8 +30,8 @@ var ErrOnlyAtLogin = errors.New("the service runs, but only while you are logged
 // startTimeout is how long [Start] waits for the first answer of the service.
 const startTimeout = 2 * time.Minute
 
-// Start starts the service, now and from now on. file contains the settings c. With [AtLogin], Start replaces a service
-// that runs, because the program, its permissions or its settings may be new.
+// Start starts the service, and makes the system start it after each boot or login. file contains the settings c. With
+// [AtLogin], Start replaces a service that runs, because the program, its permissions or its settings may be new.
 func Start(ctx context.Context, file string, c *config.User) error {
 	if !AtLogin {
 		return startUnit(ctx)
@@ -135,7 +135,8 @@ func hasSystemd() bool {
 	return err == nil
 }
 
-// systemctl enables and starts the unit of this user, or disables and stops it.
+// systemctl runs "systemctl VERB --now" for the unit of this user. The verb "enable" also starts the unit, and
+// "disable" also stops it.
 func systemctl(ctx context.Context, verb string) error {
 	switch {
 	case !hasSystemd():

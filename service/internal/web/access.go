@@ -94,7 +94,8 @@ func (a *access) NewLoginURLFor(uid int) string {
 	return a.newLink(strconv.Itoa(uid))
 }
 
-// newLink returns a link with which a user can sign in once. It does not contain the root.
+// newLink returns a link with which a user can sign in once. It lacks the secret path a.root, which only the session
+// may learn.
 func (a *access) newLink(user string) string {
 	return "http://" + net.JoinHostPort(a.host, a.port) + "/login#" + a.newToken(user, time.Now())
 }
@@ -166,7 +167,7 @@ func (a *access) signedInAt() time.Time {
 
 func sameSecret(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
 
-// userOf returns the ID of the user who sent r, or "" if it is unknown.
+// userOf returns the ID of the local user whose process has sent r, or "" if it is unknown. Only Linux tells it.
 func userOf(r *http.Request) string {
 	server, ok := r.Context().Value(http.LocalAddrContextKey).(net.Addr)
 	if !ok {

@@ -59,7 +59,8 @@ func (w *Web) activity(*http.Request) (page, error) {
 	return page{Name: "activity", Title: "Activity", Live: true, Body: days}, nil
 }
 
-// sameBackup reports whether a later line describes a backup of the same changes to other targets.
+// sameBackup reports whether a later line describes a backup of the same changes to other targets. It assumes this if
+// both backups are of one folder, began within sameLineWithin, and saved the same number of files.
 func (l activityLine) sameBackup(later activityLine) bool {
 	if l.Targets == nil || later.Folder.Path != l.Folder.Path {
 		return false

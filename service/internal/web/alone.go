@@ -84,6 +84,7 @@ func (a *Alone) Wait() error {
 var onwardPage = template.Must(template.New("").Parse(`<!doctype html><html lang="en"><meta charset="utf-8">
 <meta name="color-scheme" content="light dark"><title>coffer</title><a href="{{.}}">Show my backups</a></html>`))
 
+// showOnward sends onwardPage, which makes the browser continue to link.
 func showOnward(rw http.ResponseWriter, link string) {
 	rw.Header().Set("Content-Type", "text/html; charset=utf-8")
 	rw.Header().Set("Refresh", "0; url="+link)

@@ -116,8 +116,9 @@ type version struct {
 	history *history.History // with the backups of all targets
 }
 
-// picked returns the versions that the fields "pick" name, each with a [backupPath.Link]. Without such fields, it
-// returns the version that the request itself names. All their targets answer.
+// picked returns the versions that the user has ticked. Each field "pick" contains a [backupPath.Link]. Without such
+// fields, it returns the version that the request itself names. It fails if the target of any version is offline, and
+// never returns an empty list.
 func (w *Web) picked(r *http.Request) (all []version, err error) {
 	picks := r.Form["pick"]
 	if len(picks) == 0 && r.FormValue("path") == "" {

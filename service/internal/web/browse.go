@@ -73,6 +73,7 @@ func (i item) Pick() string {
 var systemFolders = []string{"~/AppData", "~/Library"}
 
 // hidden reports whether file managers hide the item. A folder that the user has chosen for backups is never hidden.
+// Its Entry has no name: see [restoreView.listTop].
 func (i item) hidden() bool {
 	inFolder := i.Entry.Name != ""
 	return inFolder && (strings.HasPrefix(i.Entry.Name, ".") || slices.Contains(systemFolders, i.Path))
@@ -87,6 +88,7 @@ func (l *listing) add(i item) {
 	*group = append(*group, i)
 }
 
+// group returns the list of l in which an item belongs.
 func (l *listing) group(i item) *[]item {
 	switch {
 	case i.hidden() && i.Entry.Dir():
@@ -230,8 +232,8 @@ func (b *restoreView) listFolder(ctx context.Context, h *history.History) error 
 	return err
 }
 
-// deletedAt returns the time of the first backup after the deletion of p. It returns the zero time if p is not known to
-// be deleted now, whatever time p names.
+// deletedAt returns the time of the first backup after the deletion of p. It ignores p.At, and looks at the newest
+// backups. It returns the zero time unless it knows that p is still deleted.
 func (p backupPath) deletedAt(ctx context.Context, h *history.History) time.Time {
 	last, err := h.At(ctx, p.absolute(), time.Time{})
 	if err != nil || !last.Deleted {

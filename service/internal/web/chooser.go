@@ -42,8 +42,9 @@ func choosesFolders(q ask.Question) bool {
 	return len(q.Fields) == 1 && (q.Fields[0].Kind == ask.Folder || q.Fields[0].Kind == ask.Folders)
 }
 
-// firstDraft returns the draft of a new question. The chooser for one folder begins above all folders, because its
-// open folder is the answer, and nothing is preselected.
+// firstDraft returns the draft of a new question. The chooser for several folders begins in the home folder. The
+// chooser for one folder begins with the [startFolders], because its open folder is the answer, and no answer may be
+// preselected.
 func firstDraft(q ask.Question) draft {
 	if !choosesFolders(q) || q.Fields[0].Kind == ask.Folder {
 		return draft{}
@@ -97,7 +98,8 @@ func breadcrumbs(dir string, starts []localFolder) []localFolder {
 	}
 }
 
-// listFolder returns the chooser for a draft. The folder "" contains the [startFolders].
+// listFolder returns the chooser that shows the subfolders of d.folder, or the [startFolders] if d.folder is "". Picked
+// folders that are not in this list go to Elsewhere, so that they keep their ticks.
 func listFolder(d draft, several bool) *chooser {
 	c := &chooser{Several: several, Folders: startFolders()}
 	if d.folder != "" {

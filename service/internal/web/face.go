@@ -145,7 +145,8 @@ func (f *face) finish(err error) {
 	f.show(screen{Ended: true, err: err, Told: told})
 }
 
-// Ask implements [ask.Face].
+// Ask implements [ask.Face]. It shows the question, and blocks the flow until a request of the browser calls
+// [face.reply], or until ctx is done.
 func (f *face) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -191,7 +192,8 @@ func (f *face) open(q ask.Screen) (id string, replies <-chan reply) {
 	return f.screen.ID, f.replies
 }
 
-// reply closes the question with an ID. If another screen is there, it does nothing.
+// reply closes the question with an ID, and passes r to the waiting [face.Ask]. It keeps entered, in case the question
+// returns after a mistake. If another screen is there, it does nothing.
 func (f *face) reply(id string, r reply, entered draft) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -226,7 +228,8 @@ func (f *face) revise(id string, entered draft, mistake error) {
 // may be a try of a password.
 func (s screen) MayStop() bool { return s.Question != nil || s.Work.All > 0 }
 
-// stop acts as Ctrl-C, if the screen with an ID is there and allows it.
+// stop cancels the flow, as Ctrl-C does in a terminal. It does nothing unless the current screen has the ID and the
+// button Cancel.
 func (f *face) stop(id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -49,7 +49,8 @@ type flowButton struct {
 	Sudo          string // if not "", the page shows this command instead of a button
 }
 
-// button returns the button for a command such as "coffer target add", or nil if the page has no such flow.
+// button returns the button for a command in a hint, such as "coffer target add", or nil if the page has no such flow.
+// The service of root runs no flows, so its button only shows the command with sudo.
 func (w *Web) button(command string) *flowButton {
 	command = strings.TrimPrefix(command, "sudo ")
 	for _, o := range w.config.Flows {
@@ -91,8 +92,8 @@ func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// withAlerts returns the flow of o, and reports when it shows a secret or changes a target. The flow itself does not
-// report, so it cannot forget to.
+// withAlerts returns the flow of o with a [witness] as its face, which alerts the owner if the flow shows a secret or
+// changes a target. So no flow can forget this alert. After the flow, the service reads its settings again.
 func (w *Web) withAlerts(o ask.Offer) ask.Flow {
 	return func(ctx context.Context, f ask.Face) error {
 		targets := fingerprintTargets(w.config.Machine().File)
@@ -117,7 +118,8 @@ type witness struct {
 	shown   bool   // a secret was reported
 }
 
-// Ask implements [ask.Face].
+// Ask implements [ask.Face]. It alerts the owner before it shows a secret, and after an answer that gives a way to the
+// key, such as a new password.
 func (w *witness) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
 	w.checkTargets()
 	if len(s.Papers)+len(s.Secret) > 0 {

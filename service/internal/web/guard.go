@@ -28,8 +28,8 @@ var fixedHosts = []string{"coffer.localhost", "localhost", "127.0.0.1", "::1"}
 // processHeader contains [access.process] in each answer for the session. The script of the page checks it.
 const processHeader = "Coffer-Process"
 
-// protect returns the handler for the port of the page. Everybody gets the login page and the assets. Only the session
-// reaches views, which sees its requests without the root.
+// protect returns the handler for the port of the page. Everybody gets the login page and the assets. Only the browser
+// that is signed in reaches the handler views, which gets the paths without the secret prefix a.root.
 func (a *access) protect(views http.Handler) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /login", func(rw http.ResponseWriter, _ *http.Request) { showLogin(rw, http.StatusOK, nil) })
@@ -78,9 +78,9 @@ func (a *access) ownHost(header string) bool {
 	return err == nil && port == a.port && (host == a.host || slices.Contains(fixedHosts, host))
 }
 
-// ownRequest reports whether a GET request comes from this page or from the user. Other sites may link
-// to the page, but not embed it. Pages on other ports of this host are other sites, too, although
-// their requests carry the cookie.
+// ownRequest reports whether a request comes from this page or from the user, by the headers that browsers add. Other
+// sites may link to the page, but not embed it or send forms to it. Pages on other ports of this host are other sites,
+// too, although their requests carry the cookie.
 func ownRequest(r *http.Request) bool {
 	switch r.Header.Get("Sec-Fetch-Site") {
 	case "cross-site", "same-site":
@@ -90,8 +90,9 @@ func ownRequest(r *http.Request) bool {
 	return true
 }
 
-// inSession passes the requests of the session on, without the root. All other requests get the same answer, whether
-// they name the root or not.
+// inSession passes the requests of the signed-in browser to next, without the secret prefix a.root in their path. It
+// refuses all others. The refusal does not depend on the path, so it does not reveal whether a guess of a.root is
+// right.
 func (a *access) inSession(next http.Handler) http.Handler {
 	next = http.StripPrefix(a.root, next)
 	return http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {

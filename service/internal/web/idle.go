@@ -31,6 +31,7 @@ func (t *idleTimer) begin() {
 	t.timer.Stop()
 }
 
+// end undoes one begin. After the last one, the timer starts again with its whole limit.
 func (t *idleTimer) end() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

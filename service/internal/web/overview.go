@@ -22,7 +22,7 @@ type overviewBody struct {
 	CanEject bool          // on other systems than Linux, people eject on their desktop
 }
 
-// overview shows the first view.
+// overview shows the start page, with the headline of the status and the other problems.
 func (w *Web) overview(*http.Request) (page, error) {
 	st := w.config.Service.Status()
 	b := overviewBody{

@@ -123,7 +123,8 @@ func splitHint(text string) (parts []hint) {
 	return parts
 }
 
-// link makes a URL from a path and pairs of names and values. It leaves out empty values.
+// link makes a URL from a path and pairs of names and values. A value is a string or a time. It leaves out empty
+// strings and zero times.
 func link(to string, pairs ...any) string {
 	q := make(url.Values)
 	for i := 0; i+1 < len(pairs); i += 2 {
@@ -163,8 +164,8 @@ func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page
 	})
 }
 
-// render sends the template with a name, for the page in f. It sends nothing before the result is complete, so that an
-// error leaves no incomplete page.
+// render executes the template with a name, such as "frame.html", around the view in f.Page, and sends the result. It
+// sends nothing before the result is complete, so that an error leaves no incomplete page.
 func (a *access) render(rw http.ResponseWriter, status int, name string, f framed) {
 	f.Process = a.process
 	funcs := template.FuncMap{"root": func() string { return a.root }}

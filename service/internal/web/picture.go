@@ -195,8 +195,9 @@ func jpegEnd(segments []byte) int {
 	return 0
 }
 
-// jpegHeader returns jpegStart, and a segment of EXIF data that contains only an orientation. Browsers obey the first
-// such segment.
+// jpegHeader returns a new beginning for a JPEG that a camera has put into a photo, so that browsers turn it like the
+// photo. It consists of jpegStart, and a segment of EXIF data that contains only the orientation. Browsers obey the
+// first such segment.
 func jpegHeader(orientation byte) []byte {
 	const (
 		segment = "\xff\xe1\x00\x22Exif\x00\x00"

@@ -50,7 +50,7 @@ func (b *restoredView) withoutUndo(reason string) {
 	}
 }
 
-// noteOwners adds a sentence for each new owner that the view does not name yet.
+// noteOwners adds a note for each change of an owner that the restore reports, unless the view has this note already.
 func (b *restoredView) noteOwners(all []report.NewOwner) {
 	for _, o := range all {
 		if !slices.Contains(b.Notes, o.String()) {
@@ -196,7 +196,8 @@ func (w *Web) sendFile(rw http.ResponseWriter, name, kind string, f *io.SectionR
 	})
 }
 
-// send answers with content from a backup. A browser saves it, and never shows it as a page.
+// send answers with content from a backup, which write produces. A browser saves it, and never shows it as a page. If
+// write fails, send aborts the connection, so it never returns an error.
 func (w *Web) send(rw http.ResponseWriter, name, kind string, write func() error) error {
 	h := rw.Header()
 	h.Set("Content-Security-Policy", sandboxCSP)
@@ -224,7 +225,8 @@ type zipPart struct {
 // gapsFile is the file in an archive that says why other files may be missing or old.
 const gapsFile = "Files may be missing.txt"
 
-// planZip chooses the same backups as a restore.
+// planZip lists the parts of backups that an archive of the versions needs, and their names in it. It chooses the same
+// backups as a restore.
 func planZip(ctx context.Context, all []version) (zipPlan, error) {
 	var archive zipPlan
 	for _, v := range all {

@@ -40,7 +40,8 @@ type result struct {
 	Skip                    bool // the script presses "Show my backups"
 }
 
-// liveView returns the parts of s that change by themselves.
+// liveView returns the view of s with the present choices of its question, divided into cards and rare choices. An open
+// page asks for this part repeatedly, so that a new disk appears.
 func liveView(s screen) screenView {
 	v := screenView{screen: s}
 	if s.Question == nil || s.Question.Choices == nil {
@@ -151,7 +152,8 @@ func (v screenView) Title() string {
 	return cmp.Or(v.Work.What, "One moment, please")
 }
 
-// Detail returns the text of running work with figures, such as "~: reading, 3 files". It is too long for a heading.
+// Detail returns the text of the running work if it has figures after a colon, such as "~: reading, 3 files". Such a
+// text is too long for the heading. For any other text, it returns "".
 func (v screenView) Detail() string {
 	if strings.Contains(v.Work.What, ": ") {
 		return v.Work.What

@@ -27,8 +27,8 @@ const sizeTime = 2 * time.Second
 // change changes the settings file of m as a form says.
 type change func(r *http.Request, m *machine.Machine) error
 
-// edit returns a handler that makes a change, lets the service reload the settings, and redirects to next. It reports
-// a change of the targets, as a flow does.
+// edit returns a handler that changes the settings file with fn, lets the service reload it, and redirects to next. If
+// the targets have changed, it alerts the owner: see [witness].
 func (w *Web) edit(fn change, next string) handler {
 	return func(rw http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), viewTimeout)
@@ -41,7 +41,8 @@ func (w *Web) edit(fn change, next string) handler {
 	}
 }
 
-// reload lets the service read the settings again, unless their change has failed with err.
+// reload takes the result of a change of the settings file. It returns err if that is not nil. Otherwise, it lets the
+// service read the file again, and returns any mistake in it.
 func (w *Web) reload(err error) error {
 	if err != nil {
 		return err
@@ -79,7 +80,8 @@ func (w *Web) settings(*http.Request) (page, error) {
 	}}, nil
 }
 
-// keyFlows returns the commands for the buttons below the list of all that opens the backups.
+// keyFlows returns the commands whose buttons the settings show below the ways to open the backups. It offers sheets
+// for heirs only if there are none yet.
 func keyFlows(m *machine.Machine) []string {
 	commands := []string{"coffer key print"}
 	if m.Ring.Profile().Heirs().Kit == nil {
@@ -170,7 +172,8 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 	}, err
 }
 
-// addFolders backs up further folders, with what their apps store. If there are apps, it says what it did for them.
+// addFolders adds the ticked folders to the settings, together with the backups that [setup.WithApps] plans for the
+// apps in them. If there are notes about such apps, it shows them. Otherwise, it returns to the overview.
 func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
 	if len(r.Form["path"]) == 0 {
 		return &pageError{http.StatusBadRequest, "No folder is chosen.", "Go back, and tick at least one."}

@@ -109,7 +109,8 @@ func (t transcript) warnings() transcript {
 	return transcript{Messages: warnings}
 }
 
-// withoutTicks is for the last screen of a flow that has not done everything. A tick there would look like a success.
+// withoutTicks returns t with plain messages in place of those with a tick. On the last screen of a flow that has not
+// done everything, a tick would look like a success.
 func (t transcript) withoutTicks() transcript {
 	t.Messages = slices.Clone(t.Messages)
 	for i, m := range t.Messages {

@@ -54,7 +54,8 @@ type wizard struct {
 	leaveErr error    // why leave has failed
 }
 
-// start runs flow, unless another one is running.
+// start runs flow in the background. If another flow is running, it does nothing and returns nil, so the user sees that
+// flow.
 func (z *wizard) start(flow ask.Flow) error {
 	z.mu.Lock()
 	defer z.mu.Unlock()
@@ -99,7 +100,8 @@ func (z *wizard) interrupt() {
 	}
 }
 
-// routes returns the handlers of the wizard. Before the first flow, they lead to the first view.
+// routes returns the handlers of the wizard. Each gets the face of the last flow. If no flow has been started yet, they
+// redirect to the start page.
 func (z *wizard) routes() map[string]handler {
 	routes := make(map[string]handler)
 	for pattern, handle := range map[string]func(http.ResponseWriter, *http.Request, *face) error{
@@ -142,7 +144,7 @@ func (z *wizard) show(rw http.ResponseWriter, r *http.Request, f *face) error {
 		z.addResult(&v, f)
 	}
 
-	// No other flow can start before this one has ended.
+	// Hints get buttons only on the last screen, because no other flow can start before this one has ended.
 	view := framed{Page: page{Name: "wizard", Title: v.Title(), Body: v}, URL: r.URL}
 	if s.Ended {
 		view.button = z.button
@@ -159,10 +161,12 @@ func (z *wizard) showLive(rw http.ResponseWriter, r *http.Request, f *face) erro
 	return nil
 }
 
-// events tells an open screen when to look for changes.
+// events streams an event to the script of an open page whenever the screen has changed, and at least once in
+// choicesTime. The script then asks for [wizard.showLive].
 func (z *wizard) events(rw http.ResponseWriter, r *http.Request, f *face) error {
 	_, version := f.current()
 	z.access.stream(rw, r, z.ctx.Done(), progressTime, choicesTime, func() bool {
+		// Use the face of the last flow, and not f, because another flow may have begun.
 		before := version
 		_, version = z.current().current()
 		return version != before
