@@ -25,7 +25,8 @@ type position struct {
 
 type positionKey struct{}
 
-// positionOf returns the position in ctx. Outside [Steps], there is no way back.
+// positionOf returns the position that [Steps] has put into ctx. Outside Steps, it returns a new position, which has no
+// way back.
 func positionOf(ctx context.Context) *position {
 	if p, ok := ctx.Value(positionKey{}).(*position); ok {
 		return p
@@ -51,8 +52,8 @@ func (p *position) namedSteps() (names []string, step int) {
 	return nil, 0
 }
 
-// arriveAt records a question. If a step returns to its first question by itself, it counts as begun again. Otherwise,
-// Back would show the same screen.
+// arriveAt records that the flow asks the question with a title. If a step repeats its first question, it counts as not
+// answered yet. Otherwise, Back would begin this step again, and show the same screen.
 func (p *position) arriveAt(title string) {
 	for ; p != nil; p = p.outer {
 		if p.firstTitle == "" {

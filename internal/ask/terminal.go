@@ -85,7 +85,8 @@ func (t *Terminal) introduce(s Screen) {
 	}
 }
 
-// show opens a paper. If that fails, the user can still go back or stop.
+// show opens a PDF file on the desktop, and returns a function that deletes the file. It only prints a failure, because
+// the user can still go back or stop.
 func (t *Terminal) show(ctx context.Context, paper Paper) (remove func()) {
 	if t.ShowPaper == nil {
 		t.Tell(fmt.Sprintf("! %q cannot be shown here.", paper.Name))

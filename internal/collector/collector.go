@@ -38,7 +38,8 @@ func adjust(struct{}) {
 	runtime.AddCleanup(new(*byte), adjust, struct{}{})
 }
 
-// percent returns by how much a heap with this many live bytes may grow.
+// percent returns by how many percent a heap with this many live bytes may grow: by minGarbage bytes, but within
+// minPercent and maxPercent.
 func percent(live uint64) int {
 	return int(min(max(100*minGarbage/max(live, 1), minPercent), maxPercent))
 }

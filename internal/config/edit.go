@@ -89,7 +89,8 @@ func WriteUser(file string, u *User) error {
 	return writeFile(file, heading+text)
 }
 
-// writeFile keeps a symlink and the permissions of an existing file. Only its owner can read a new file.
+// writeFile atomically replaces the content of a settings file. It keeps a symlink and the permissions of an existing
+// file. Only its owner can read a new file.
 func writeFile(file, text string) error {
 	file, mode, err := prepareFile(file)
 	if err != nil {

@@ -21,6 +21,7 @@ func patch(text string, want *User) (string, error) {
 		return "", err
 	}
 
+	// rewritten is the fallback for a text that cannot be patched.
 	rewritten := commentOut(text) + "\n" + wanted
 	known := disableUnknown(text)
 	have, present, err := normalize(known)
@@ -33,6 +34,9 @@ func patch(text string, want *User) (string, error) {
 	if n := strings.Count(known, "\r\n"); n > 0 && n == strings.Count(known, "\n") {
 		newline = "\r\n"
 	}
+
+	// file has the lines as the user wrote them. present and wanted are both in the encoder's form, so a comparison of
+	// their lines shows which settings differ.
 	file := parseLines(strings.ReplaceAll(known, newline, "\n"), have)
 	goal := parseLines(wanted, want)
 	file = file.update(parseLines(present, have), goal).addMissing(goal)
@@ -96,7 +100,8 @@ func (p keyPath) within(outer keyPath) bool {
 	return len(p) >= len(outer) && slices.Equal(p[:len(outer)], outer)
 }
 
-// elementName identifies a table of an array, so that it keeps its lines when another table is removed.
+// elementName returns a name for table i of an array such as [[target]], for its [keyPath]. Unlike the index, the name
+// stays the same when another table is removed, so the table keeps its lines.
 func (u *User) elementName(array string, i int) string {
 	// The decoder may have skipped tables, for example [[folder]] before [[Folder]].
 	switch {
@@ -144,7 +149,8 @@ func (file lines) String() string {
 	return b.String()
 }
 
-// parseLines splits a valid text. u is its meaning.
+// parseLines splits a valid TOML text into headers, settings, comments and empty lines. It records the key path of each
+// header and setting, and the place of each value. u is the decoded text, which names the tables of arrays.
 func parseLines(text string, u *User) (file lines) {
 	if !strings.HasSuffix(text, "\n") {
 		text += "\n"
@@ -202,6 +208,7 @@ func spanOf(n *unstable.Node, begin int) span {
 	return span{from, from + int(n.Raw.Length)}
 }
 
+// itemsOf returns the strings in a list, with their places counted from the offset begin.
 func itemsOf(value *unstable.Node, begin int) (all []item) {
 	for child := value.Children(); child.Next(); {
 		if n := child.Node(); n.Kind == unstable.String {
@@ -280,14 +287,16 @@ func (file lines) hasCommentNear(i int) bool {
 // commaOrComment matches the parts between the items of a list that are no spaces.
 var commaOrComment = regexp.MustCompile(`,|(#.*)`)
 
-// newValue returns the text for the value of want. A list with several lines keeps its layout and its comments.
+// newValue returns the text that replaces the value of l, so that it means the value of want. A list with several lines
+// keeps its layout and its comments: matching items stay, other items are dropped, and missing items are appended.
 func (l line) newValue(want line) string {
 	old := l.part(l.value)
 	if old[0] != '[' || !strings.Contains(old, "\n") {
 		return want.part(want.value)
 	}
 
-	// Each item that stays gets a new comma.
+	// between returns the spaces and comments between two items. It drops the comma, because each item that stays gets
+	// a new one.
 	between := func(from, to int) string { return commaOrComment.ReplaceAllString(l.text[from:to], "$1") }
 	text := ""
 	indent := "  "
@@ -351,7 +360,8 @@ func (file lines) addSetting(header, w line) lines {
 	return slices.Insert(file, i+1, w)
 }
 
-// addHeader begins a section after the most closely related one, or at the end.
+// addHeader inserts a header after the last section that shares the longest beginning of its path, such as a new
+// [[target]] after the other targets. Without such a section, it goes to the end.
 func (file lines) addHeader(header line) lines {
 	after := len(file) - 1
 	for n := range header.path {

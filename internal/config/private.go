@@ -19,9 +19,9 @@ func (u *User) Own() []string {
 	return all
 }
 
-// Private returns patterns for a backup of path. They exclude the folders of [User.Own] and the paths in others,
-// because each backup changes these files, and this would cause the next backup. No pattern of the user can include
-// them again.
+// Private returns the patterns that keep coffer's own files out of a backup of path: the folders of [User.Own], and the
+// paths in others. Each backup changes these files, and this would cause the next backup. No pattern of the user can
+// include them again.
 func (u *User) Private(path string, others ...string) (patterns []string) {
 	for _, own := range append(u.Own(), others...) {
 		if rel, ok := Within(path, own); ok && rel != "." {

@@ -55,7 +55,8 @@ func IsKeepRule(name string) bool { return slices.Contains(strings.Split(name, "
 // identifying matches the fields without which a folder or a target would be another one.
 var identifying = regexp.MustCompile(`^(folder|target)\[\d+]\.(name|path|url|disk|bucket)$`)
 
-// parse sets s.User. If it has removed a value from s.Text, the caller must call it again.
+// parse sets s.User from s.Text. If this version refuses a value, parse turns that setting into a comment and returns
+// true. Then the caller must call it again.
 func (s *Saved) parse() (again bool, err error) {
 	u, unknown, err := ParseSaved(s.Text)
 	if mistake, ok := errors.AsType[*Error](err); ok && s.skip(mistake) {

@@ -131,7 +131,8 @@ func (u *User) hasTarget(name string) bool {
 	return slices.ContainsFunc(u.Targets, func(t Target) bool { return t.Name == name })
 }
 
-// complete sets the defaults in u, and reports mistakes to d. It does not change the lists that u had before.
+// complete sets the defaults in u, and reports mistakes to d. It copies the slices that it changes, so an earlier copy
+// of u stays without defaults.
 func (u *User) complete(d *document) {
 	u.Targets = slices.Clone(u.Targets)
 	u.Folders = slices.Clone(u.Folders)
@@ -196,7 +197,8 @@ func (u *User) completeTargets(d *document) {
 	}
 }
 
-// completeFolders needs the complete paths and targets.
+// completeFolders sets the defaults of the folders, and refuses a folder that coffer itself writes to. Call it after
+// completePaths and completeTargets, which expand the paths of [User.Own].
 func (u *User) completeFolders(d *document) {
 	names := make(map[string]bool)
 	for i := range u.Folders {

@@ -75,6 +75,7 @@ func Drives(path string) []string {
 	return drive.FindStringSubmatch(unix.ByteSliceToString(st.Mntfromname[:]))
 }
 
+// syncFS flushes all file systems, because there is no system call for a single one.
 func syncFS(int) error { return unix.Sync() }
 
 // Unportable returns why other systems cannot read the disk at path. It returns "" for FAT, exFAT and NTFS.
@@ -91,8 +92,10 @@ func Unportable(path string) string {
 	}
 }
 
-// AnyLocked returns false, because coffer recognises locked disks only on Linux.
+// AnyLocked reports whether an encrypted disk is plugged in and locked. It is always false here, because coffer
+// recognises such disks only on Linux.
 func AnyLocked() bool { return false }
 
-// IsFragile returns false, because these systems do not write to NTFS by themselves.
+// IsFragile reports whether a cut during a write can damage other files on a disk, as with NTFS on Linux. It is always
+// false here, because these systems do not write to NTFS by themselves.
 func IsFragile(string) bool { return false }

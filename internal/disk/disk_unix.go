@@ -35,5 +35,6 @@ func Flush(path string) error {
 	return nil
 }
 
-// IsNetworkVolume returns false, because only Windows has volume names.
+// IsNetworkVolume reports whether a volume name of Windows, such as Z:, is a share. It is always false here, because
+// only Windows has volume names.
 func IsNetworkVolume(string) bool { return false }

@@ -99,7 +99,8 @@ func Room(path string) (free, size int64, err error) {
 	return int64(mine), int64(whole), err
 }
 
-// Flush does nothing, because Windows writes to external disks without a delay by default.
+// Flush writes cached data to a disk before it is unplugged. It has nothing to do here, because Windows writes to
+// external disks without a delay by default.
 func Flush(string) error { return nil }
 
 // Unportable returns why other computers cannot read the disk at path, or "". It does not recognise BitLocker.
@@ -111,6 +112,7 @@ func Unportable(path string) string {
 	return ""
 }
 
+// bsdShares adds the shares of macOS and FreeBSD to [Shares]. Windows uses [IsNetworkVolume] instead.
 func bsdShares() []Share { return nil }
 
 // IsNetworkVolume reports whether a volume name, such as Z: or \\nas\photos, is a share. It does not access the share.
@@ -123,8 +125,10 @@ func IsNetworkVolume(volume string) bool {
 	return err == nil && windows.GetDriveType(root) == windows.DRIVE_REMOTE
 }
 
-// AnyLocked returns false, because coffer recognises locked disks only on Linux.
+// AnyLocked reports whether an encrypted disk is plugged in and locked. It is always false here, because coffer
+// recognises such disks only on Linux.
 func AnyLocked() bool { return false }
 
-// IsFragile returns false, because Windows writes the journal of NTFS.
+// IsFragile reports whether a cut during a write can damage other files on a disk, as with NTFS on Linux. It is always
+// false here, because Windows writes the journal of NTFS.
 func IsFragile(string) bool { return false }

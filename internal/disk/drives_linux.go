@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// mountOf returns the file system at path.
+// mountOf returns the innermost mount that contains path, or the zero value if the mount table cannot be read.
 func mountOf(path string) (found mount) {
 	table, _ := mounts()
 	for _, m := range table {
@@ -71,7 +71,8 @@ func Drives(path string) []string {
 	return drivesOf("/sys/dev/block/" + m.number)
 }
 
-// drivesOf follows a block device in sysfs through partitions, LVM, LUKS and RAID.
+// drivesOf returns the names of the physical drives below a block device, such as "sda". link is the path of the device
+// in sysfs. It follows partitions, LVM, LUKS and RAID.
 func drivesOf(link string) []string {
 	device, err := filepath.EvalSymlinks(link)
 	if err != nil {

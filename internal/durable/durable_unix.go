@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// OtherOwner returns the owner of dir if this process runs as root and dir belongs to another user.
-// Otherwise, it returns 0.
+// OtherOwner returns the owner of dir if this process runs as root and dir belongs to another user. Otherwise, it
+// returns 0. Callers give new files in dir to this owner, so that a command with sudo does not lock him out.
 func OtherOwner(dir string) (uid, gid int) {
 	info, err := os.Stat(dir)
 	if err != nil || os.Geteuid() != 0 {

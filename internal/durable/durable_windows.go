@@ -8,7 +8,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// OtherOwner returns 0, because on Windows, a new file has the access rights of its folder.
+// OtherOwner returns the user to whom root must give its new files in a folder, or 0. It is always 0 here, because on
+// Windows, a new file has the access rights of its folder.
 func OtherOwner(string) (uid, gid int) { return 0, 0 }
 
 // SyncNames is like [SyncDir], for an open folder.

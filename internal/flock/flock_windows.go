@@ -7,6 +7,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
+// lock locks f with LockFileEx. Unless wait is set, it returns [ErrLocked] if another process has the lock.
 func lock(f *os.File, wait, shared bool) error {
 	var flags uint32
 	if !shared {

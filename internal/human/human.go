@@ -60,7 +60,8 @@ func When(t, now time.Time) string {
 // Until formats the end of a wait like [When], but without "today".
 func Until(t, now time.Time) string { return strings.TrimPrefix(When(t, now), "today ") }
 
-// Moments formats a list of times like [When]. If two neighbours are within the same minute, it adds seconds to both.
+// Moments formats a list of times like [When]. If two neighbours would get the same text, both get the time of day with
+// seconds.
 func Moments(list []time.Time, now time.Time) []string {
 	texts := make([]string, len(list))
 	for i, t := range list {

@@ -110,6 +110,7 @@ type reader struct {
 	rate   *rate.Limiter
 }
 
+// Read reads at most limitPiece bytes while a limit applies, and then waits until the rate allows them.
 func (r reader) Read(p []byte) (int, error) {
 	r.limits.mu.Lock()
 	r.limits.refresh(time.Now())

@@ -296,6 +296,8 @@ func Send(ctx context.Context, u *config.User, notice Notice) []Delivery {
 	return deliver(ctx, u, notice, retries)
 }
 
+// deliver sends a notice to all channels at the same time, and waits for their results. delays are the pauses before
+// the retries of a channel.
 func deliver(ctx context.Context, u *config.User, notice Notice, delays []time.Duration) []Delivery {
 	m := message(u, notice)
 	on := channels(&u.Notify)

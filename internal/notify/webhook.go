@@ -128,7 +128,8 @@ func postToFile(ctx context.Context, file string, p payload) error {
 	return post(ctx, address, "the address in "+file, p)
 }
 
-// post sends p to a secret address. Errors contain name instead.
+// post sends p to a secret address. Errors contain name in place of the address. If another attempt would not help, the
+// error is a [permanentError].
 func post(ctx context.Context, address, name string, p payload) error {
 	u, err := url.Parse(address)
 	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") {

@@ -17,6 +17,7 @@ func onBattery() (level int, ok bool) {
 	return parsePmset(string(out))
 }
 
+// isMetered reports whether the network is metered. It is always false here, because coffer asks only NetworkManager.
 func isMetered(context.Context) bool { return false }
 
 // inhibitSleep prevents automatic sleep until allow is called, or this process ends.

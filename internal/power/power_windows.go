@@ -24,6 +24,7 @@ func onBattery() (level int, ok bool) {
 	return int(s.percent), done != 0 && s.pluggedIn == 0 && s.percent <= 100
 }
 
+// isMetered reports whether the network is metered. It is always false here, because coffer asks only NetworkManager.
 func isMetered(context.Context) bool { return false }
 
 // inhibitSleep prevents automatic sleep until allow is called.

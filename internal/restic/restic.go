@@ -182,7 +182,7 @@ func (r *Repo) decode(sealed []byte, v any) error {
 		return err
 	}
 
-	// An uncompressed file begins with [ or {.
+	// A compressed file begins with the byte 2. An uncompressed file begins with [ or {.
 	const compressed = 2
 	if len(b) > 0 && b[0] == compressed {
 		b, err = r.zstd.DecodeAll(b[1:], nil)

@@ -24,7 +24,8 @@ type listener struct {
 	strangers map[netip.Prefix][]*conn // oldest first
 }
 
-// Accept implements [net.Listener].
+// Accept implements [net.Listener]. If the new connection exceeds the limit, it closes the stranger that
+// [listener.admit] chooses.
 func (l *listener) Accept() (net.Conn, error) {
 	accepted, err := l.Listener.Accept()
 	if err != nil {
@@ -107,7 +108,7 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// forget frees the place of c, and cancels its requests.
+// forget stops counting c as an open connection, and cancels its requests. Later calls do nothing.
 func (c *conn) forget() {
 	if !c.closed.Swap(true) {
 		c.updateListener(1)

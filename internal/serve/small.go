@@ -88,6 +88,7 @@ type smallConn struct {
 	verified bool // the costly part of the handshake is over
 }
 
+// endTurn lets the next handshake of the same network compute. It does nothing unless c has the turn.
 func (c *smallConn) endTurn() {
 	if c.hasTurn.Swap(false) {
 		<-c.turn
@@ -125,7 +126,7 @@ func (c *smallConn) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// Write implements [net.Conn].
+// Write implements [net.Conn]. It ends the turn first, because a slow client can block the write.
 func (c *smallConn) Write(b []byte) (int, error) {
 	c.endTurn()
 	return c.conn.Write(b)

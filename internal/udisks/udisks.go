@@ -116,6 +116,7 @@ func connect(ctx context.Context) (*client, error) {
 	return &client{ctx, conn}, nil
 }
 
+// objects returns all that udisks knows: the properties of each device, by its path and by the name of the interface.
 func (u *client) objects() (all map[dbus.ObjectPath]map[string]properties, err error) {
 	manager := u.conn.Object(udisksName, "/org/freedesktop/UDisks2")
 	err = manager.CallWithContext(u.ctx, "org.freedesktop.DBus.ObjectManager.GetManagedObjects", 0).Store(&all)
