@@ -154,7 +154,8 @@ func (c *driveCheck) checkManyObjects(ctx context.Context) error {
 	return c.awaitListing(ctx)
 }
 
-// checkDelete deletes one object. The library depends on this to free space, and to delete a backup.
+// checkDelete deletes one object. The listing must then lack it, Get must report it as missing, and a second Delete
+// must be harmless. The library depends on this to free space, and to delete a backup.
 func (c *driveCheck) checkDelete(ctx context.Context) error {
 	last := len(c.samples) - 1
 	deleted := c.samples[last]

@@ -129,8 +129,8 @@ func (c *call) checkOwner(ctx context.Context) error {
 		return err
 	}
 
-	// Another repository comes first if it is newer, but also if the profile of this phone's repository is lost. So the
-	// times of their creation decide.
+	// newestProfile returns another repository if that is newer, but also if the profile of this phone's repository is
+	// lost. So the times of their creation decide.
 	otherComesFirst := newest.Repository != c.Profile.Repository
 	switch {
 	case otherComesFirst && !claimExists:

@@ -123,7 +123,8 @@ func (b *Backup) Delete(ctx context.Context, id string) error {
 			}
 		}
 
-		// The user may have written down the result of NewKey before she has learned of the old backup.
+		// Keep a key that no backup uses yet. The user may have written down the result of NewKey before she has
+		// learned of the old backup.
 		hasUnusedKey := c.State == Off && c.Key != nil && c.Profile.Created.IsZero()
 		if hasUnusedKey {
 			return nil

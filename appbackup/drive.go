@@ -215,8 +215,9 @@ func (b *driveBackend) list(ctx context.Context) error {
 	return nil
 }
 
-// unlisted returns the changes that a listing lacks. It asks for each of their objects, because the drive may have lost
-// the object, or may be another drive. A backup must not rely on such an object.
+// unlisted returns the recent changes of this phone that a listing may lack: all deletions, and the uploads that it
+// does not show. It asks the drive for each such upload, and marks it as deleted if it is missing. The drive may have
+// lost the object, or may be another drive, and a backup must not rely on such an object.
 func (b *driveBackend) unlisted(ctx context.Context, changes []change, listing []Object) ([]change, error) {
 	// Compare only ID and size, because the time of a change comes from the clock of the phone. All deletions stay,
 	// because a late listing may still show their objects.
@@ -254,7 +255,8 @@ func (b *driveBackend) apply(c change) {
 	}
 }
 
-// record notes a change that the drive has confirmed.
+// record applies a change that the drive has confirmed to b.objects. It also appends it to the recent changes, because
+// the listings of the next hour may lack it.
 func (b *driveBackend) record(c change) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -319,7 +321,8 @@ func (b *driveBackend) Put(
 	return stored.info(), b.remove(ctx, replaced)
 }
 
-// send stores a new object.
+// send uploads a new object, and returns its description with the time of this phone. It leaves older objects of this
+// name in the drive.
 func (b *driveBackend) send(ctx context.Context, name string, body io.Reader, size int64) (Object, error) {
 	content, err := contentOf(ctx, body, size)
 	if err != nil {
@@ -369,6 +372,7 @@ func (b *driveBackend) Delete(ctx context.Context, name string) error {
 	return b.remove(ctx, all)
 }
 
+// remove deletes objects from the drive, and records the deletions. A missing object is no error.
 func (b *driveBackend) remove(ctx context.Context, objects []Object) error {
 	for _, o := range objects {
 		request := func() (any, error) { return nil, b.drive.Delete(ctx, o.ID) }
@@ -400,7 +404,7 @@ func (b *driveBackend) Get(ctx context.Context, name string, off, n int64) (io.R
 	return io.NopCloser(contextReader{ctx, bytes.NewReader(data)}), o.info(), nil
 }
 
-// read returns a range that is inside the object.
+// read returns a range that is inside the object. An answer with another length counts as a failed request.
 func (b *driveBackend) read(ctx context.Context, o Object, offset, length int64) ([]byte, error) {
 	if length == 0 {
 		return nil, nil

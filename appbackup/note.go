@@ -32,6 +32,8 @@ type entry struct {
 	unknown jsonkeep.Unknown
 }
 
+// MarshalJSON also writes the fields that a later version has added. The type known has no methods, so the call does
+// not recurse.
 func (e entry) MarshalJSON() ([]byte, error) {
 	type known entry
 	return jsonkeep.Marshal(known(e), e.unknown)
@@ -94,6 +96,7 @@ func (c *call) loadNote(ctx context.Context) (note, error) {
 	return n, nil
 }
 
+// saveNote stores n in the account, if there is one. A note without any content becomes an empty text.
 func (c *call) saveNote(ctx context.Context, n note) error {
 	if c.config.Account == nil {
 		return nil
@@ -138,7 +141,8 @@ func (c *call) checkNotOvertaken(e entry) error {
 	return nil
 }
 
-// updateNote is like saveEntry, but only if this phone is still the owner.
+// updateNote loads the note, and saves it with [call.saveEntry]. It returns [ErrMoved] if the note shows that this
+// phone is no longer the owner. newest is the position of a new backup, or noNewBackup.
 func (c *call) updateNote(ctx context.Context, newest position) error {
 	n, err := c.loadNoteAsOwner(ctx)
 	if err != nil {

@@ -128,7 +128,8 @@ func (c *call) checkNewPassword(password string) error {
 
 func (c *call) hasPassword() bool { return c.Profile.Has(keyring.MethodPassword) }
 
-// ticket is a [client.TicketFunc].
+// ticket is a [client.TicketFunc]. It asks the app's server for the signature that admits the user to the vault: see
+// [SignTicket].
 func (b *Backup) ticket(ctx context.Context, vault protocol.VaultID, owner protocol.PublicKey) ([]byte, error) {
 	text, err := b.config.Account.Ticket(ctx, hex.EncodeToString(vault[:]), hex.EncodeToString(owner[:]))
 	if err != nil {
@@ -185,7 +186,8 @@ func (c *call) register(ctx context.Context, password string) error {
 // driveHalf returns the drive's half of the card's code. It follows from the key, so it is the same for each card.
 func (c *call) driveHalf() protocol.Code { return protocol.CardHalf(c.key.Bytes()) }
 
-// setCard keeps the account's half of a card for the note.
+// setCard stores a card in c.Card, for the note. It masks the code with the drive's half, so that the account alone
+// allows no guess. [call.joinHalves] reverses this.
 func (c *call) setCard(card client.Card) {
 	card.Code = card.Code.XOR(c.driveHalf())
 	c.Card = card.String()
@@ -293,7 +295,8 @@ func (c *call) tryPassword(ctx context.Context, card client.Card, password strin
 		return nil, seal.Key{}, err
 	}
 
-	// A warning must not keep the user from her data. If the password no longer works, the upkeep reports it.
+	// Ignore a warning in got, because it must not keep the user from her data. If the password no longer works, the
+	// upkeep reports it.
 	key, err := seal.KeyFromBytes(got.Key[:])
 	return recovery, key, err
 }

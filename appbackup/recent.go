@@ -26,7 +26,8 @@ type change struct {
 // line, the drive shows that change within an hour.
 type recentChanges struct{ file string }
 
-// load returns the last change of each object, the oldest first. It removes the other lines from the file.
+// load returns the last change of each object, the oldest first. It leaves out changes that are older than listedAfter,
+// and damaged lines. It also removes from the file the lines that it does not return.
 func (r recentChanges) load() ([]change, error) {
 	content, err := os.ReadFile(r.file)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -64,7 +64,9 @@ func (c *call) run(ctx context.Context) error {
 	return c.afterBackup(ctx, s, err)
 }
 
-// afterBackup records a new snapshot, and does the upkeep. lacking says why the snapshot is not whole, or is nil.
+// afterBackup records a new snapshot in the account's note. Then it checks the password and maintains the drive, if
+// these are due. lacking says why the snapshot is not whole, or is nil. Of several errors, it returns the most
+// important.
 func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, lacking error) error {
 	noteErr := c.updateNote(ctx, positionOf(s))
 	if errors.Is(noteErr, ErrMoved) {
@@ -83,8 +85,9 @@ func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, lacking er
 	return cmp.Or(driveErr, lacking, noteErr, vaultErr)
 }
 
-// backUp stores a snapshot, and advances the status. If the snapshot lacks some of Files, backUp returns it with an
-// error, and the status stays.
+// backUp lets the app export its data, and stores a snapshot. It then saves the time of the snapshot for
+// [Backup.Status]. If the snapshot lacks some of Files or is not confirmed, backUp returns it with an error, and does
+// not save the time.
 func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 	if err := c.checkFiles(); err != nil {
 		return nil, err

@@ -57,7 +57,8 @@ func (s *appSource) Names() ([]string, error) {
 	return []string{exportName, filesName}, nil
 }
 
-// open opens the folder of an area. The top directory itself looks like the export.
+// open opens the real folder for the name "export" or "files". The name "" means the top directory, which does not
+// exist on the phone, and so borrows the metadata of the export.
 func (s *appSource) open(name string) (areaDir, error) {
 	var a *area
 	switch name {

@@ -57,6 +57,7 @@ type state struct {
 
 func (b *Backup) path(name string) string { return filepath.Join(b.dir, name) }
 
+// loadState reads and decrypts the state file. Without the file, the state is [Off].
 func (b *Backup) loadState() (state, error) {
 	sealed, err := os.ReadFile(b.path(stateFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -71,7 +72,7 @@ func (b *Backup) loadState() (state, error) {
 		return state{}, fmt.Errorf("%w: a newer version of the app has written %s", ErrOutdated, b.path(stateFile))
 	}
 
-	// The decoder's error may contain a part of the key.
+	// The error leaves out that of the decoder, which may contain a part of the key.
 	var s state
 	if err != nil || jsonkeep.Unmarshal(plain, &s, &s.unknown) != nil || s.Version != stateVersion {
 		return state{}, fmt.Errorf("%s is damaged; turn the backup off, and unlock it again", b.path(stateFile))

@@ -130,8 +130,9 @@ func (c *call) forgetAndPrune(ctx context.Context) error {
 	return err
 }
 
-// expiredOfEarlierPhones returns the IDs of the snapshots of earlier phones, once their time is over. They stay as long
-// as the drive has no complete backup of this phone.
+// expiredOfEarlierPhones returns the IDs of the snapshots of earlier phones in all. It returns none until
+// earlierPhonesStay has passed since this phone's first backup, and none unless all has a complete backup of this
+// phone.
 func (c *call) expiredOfEarlierPhones(all []*snapshot.Snapshot) (ids []string) {
 	if c.First.IsZero() || time.Since(c.First) < earlierPhonesStay {
 		return nil
