@@ -52,6 +52,7 @@ func (k *Keys) SealEnvelope(bucket, key string, e Envelope) (string, error) {
 	return k.sealEnvelope(bucket, key, e, DefaultSuite(), freshRandom{})
 }
 
+// sealEnvelope is [Keys.SealEnvelope] with a given cipher and source of the salt, so that tests can choose them.
 func (k *Keys) sealEnvelope(bucket, key string, e Envelope, suite Suite, random io.Reader) (string, error) {
 	longKey, err := k.keyIfLong(bucket, key)
 	if err != nil {
@@ -98,7 +99,8 @@ func (k *Keys) envelopeKey(head []byte) [32]byte {
 	return derive(k.secrets().envelope[:], head[envelopeSaltAt:envelopeHead], "coffer envelope v1")
 }
 
-// envelopeData is the associated data of an envelope.
+// envelopeData returns the associated data of an envelope, which binds it to this repository and to one name. tag is
+// the [Keys.nameTag] of this name.
 func (k *Keys) envelopeData(head []byte, tag [32]byte) []byte {
 	repository := k.RepositoryID()
 	return bytes.Join([][]byte{head, repository[:], tag[:]}, nil)

@@ -135,8 +135,8 @@ func (k Key) Keys(repository ID) *Keys {
 	return &Keys{func() *secrets { return s }}
 }
 
-// Repository derives the keys of this key's repository at a target. Its id is the encrypted id of the target. So
-// machines with the same key agree on it without a request, and [Keys.Target] needs no file.
+// Repository derives the keys of this key's repository at a target. The id of the repository is the id of the target,
+// encrypted. So machines with the same key compute the same id without a request, and [Keys.Target] can decrypt it.
 func (k Key) Repository(target ID) *Keys {
 	// The cipher is the same for all repositories, so the keys of any id provide it.
 	block := k.Keys(ID{}).idCipher()
@@ -146,7 +146,7 @@ func (k Key) Repository(target ID) *Keys {
 	return k.Keys(id)
 }
 
-// Target is the inverse of [Key.Repository].
+// Target returns the id of the target that contains this repository. It is the inverse of [Key.Repository].
 func (k *Keys) Target() ID {
 	id := k.RepositoryID()
 	k.idCipher().Decrypt(id[:], id[:])
@@ -166,7 +166,7 @@ func expand(prk []byte, info string) [32]byte {
 	return [32]byte(must(hkdf.Expand(sha256.New, prk, info, 32)))
 }
 
-// derive is HKDF-SHA-256.
+// derive returns a key of 32 bytes for the purpose that info names. It uses HKDF-SHA-256.
 func derive(secret, salt []byte, info string) [32]byte {
 	return [32]byte(must(hkdf.Key(sha256.New, secret, salt, info, 32)))
 }
@@ -175,6 +175,7 @@ func derive(secret, salt []byte, info string) [32]byte {
 // repeat: a virtual machine that is resumed twice from one snapshot draws the same bytes twice.
 type freshRandom struct{}
 
+// Read returns at most 32 bytes in each call: random bytes, hashed with the current time.
 func (freshRandom) Read(b []byte) (int, error) {
 	var random [32]byte
 	rand.Read(random[:])

@@ -121,8 +121,9 @@ func (k *Keys) OpenBucket(sealed string) (string, error) {
 	return bucket, nil
 }
 
-// sealSegment uses the MAC of a segment and its parents as the counter block that encrypts the segment (SIV). Equal
-// segments in one folder have the same sealed form. Padding to a multiple of 16 bytes hides the exact length.
+// sealSegment encrypts one segment of a name. It uses the MAC of the segment and its parents as the counter block
+// (SIV). So equal segments in one folder have the same sealed form. Padding to a multiple of 16 bytes hides the exact
+// length.
 func (k *Keys) sealSegment(kind byte, bucket, parent, segment string) string {
 	iv := k.segmentIV(kind, bucket, parent, segment)
 	padded := pad(segment)

@@ -112,8 +112,8 @@ func isAuthentic(k *Keys, raw []byte, name string) bool {
 	})
 }
 
-// commitment depends on the data key. Without it, an attacker could make a ciphertext that opens under
-// two keys.
+// commitment returns a hash of the data key and of the header's fields before the commitment. The header stores it.
+// Without it, an attacker could make a ciphertext that opens under two keys.
 func commitment(h *header, dataKey [32]byte) [32]byte {
 	raw := h.appendObject(nil)
 	return derive(dataKey[:], h.salt[:], "coffer commit v1"+string(raw[:offsetCommitment]))
@@ -164,7 +164,8 @@ func (o *ObjectKey) ID() ObjectID { return o.header.id }
 // Header returns the object header, which is public. See [OpenObjectKey].
 func (o *ObjectKey) Header() []byte { return o.header.appendObject(nil) }
 
-// ownsPart reports whether h is the header of a part of this object. It ignores salt and number of the part.
+// ownsPart reports whether h is the header of a part of this object. It compares all fields except the salt and the
+// number of the part, which differ between parts.
 func (o *ObjectKey) ownsPart(h header) bool {
 	h.partSalt = o.header.partSalt
 	h.number = o.header.number

@@ -207,7 +207,9 @@ func (r *ObjectReader) checkFooter() error {
 	return nil
 }
 
-// advance opens the next chunk, and puts its share of the range into r.plain.
+// advance reads and opens the next chunk, and puts the bytes that belong to the range into r.plain. It also verifies
+// the header before the first chunk of a part, and the footer after the last chunk if r.footerSize is set. After the
+// range, it returns io.EOF.
 func (r *ObjectReader) advance() error {
 	if r.part > r.endPart {
 		return io.EOF

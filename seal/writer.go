@@ -106,7 +106,8 @@ func (o *ObjectKey) newPartWriter(w io.Writer, number uint16) (*PartWriter, erro
 	return p, nil
 }
 
-// Write seals a full chunk only when more plaintext follows, because the last chunk has another nonce.
+// Write seals b in chunks, and writes them. It keeps the last chunk in its buffer, even if the chunk is full. The last
+// chunk of a part has another nonce, and only [PartWriter.Close] knows that no more plaintext follows.
 func (p *PartWriter) Write(b []byte) (int, error) {
 	if p.err != nil {
 		return 0, p.err
