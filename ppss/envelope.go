@@ -56,8 +56,9 @@ func openEnvelope(secret [32]byte, header []byte, shares []Share, envelope []byt
 	return [32]byte(plain), nil
 }
 
-// commitment covers all shares. If it covered only the secret, a hostile vault could make an envelope that several
-// passwords open, each with the shares of other servers. PPSS.md explains this.
+// commitment returns the hash that binds an envelope to one secret, its header and all shares. If it covered only the
+// secret, a hostile vault could make an envelope that several passwords open, each with the shares of other servers.
+// PPSS.md explains this.
 func commitment(secret [32]byte, header []byte, shares []Share) [32]byte {
 	fields := [][]byte{header}
 	for i := range shares {

@@ -18,7 +18,8 @@ func CheckPoint(p [33]byte) error {
 	return nil
 }
 
-// GenerateKey makes an OPRF key in software, for tests. Servers make their keys in an HSM.
+// GenerateKey makes an OPRF key in software. It is for tests, and for callers that need a random point. Servers make
+// their keys in an HSM.
 func GenerateKey() (key [32]byte, public [33]byte) {
 	// The first byte is 0, so the key is below the order of P-256.
 	rand.Read(key[1:])

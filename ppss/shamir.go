@@ -34,7 +34,8 @@ func Split(secret [32]byte, n, t int) ([]Share, error) {
 	return shares, nil
 }
 
-// evalPoly evaluates 32 polynomials with Horner's rule.
+// evalPoly returns the share at x. Each of its 32 bytes is the value of one polynomial, computed with Horner's rule.
+// coeffs[i] contains the coefficients of x^i.
 func evalPoly(coeffs [][32]byte, x byte) Share {
 	s := Share{X: x}
 	for i := len(coeffs) - 1; i >= 0; i-- {
