@@ -110,6 +110,8 @@ func (k *Kit) pairCipher(a, b HeirSheet) (int, cipher.AEAD) {
 	return a.Person() + b.Person() - 3, gcm
 }
 
+// derive returns n bytes from secret, with HKDF-SHA-256 and the kit's ID as the salt. info and args name the purpose,
+// as for fmt.Sprintf.
 func (k *Kit) derive(secret []byte, n int, info string, args ...any) []byte {
 	b, err := hkdf.Key(sha256.New, secret, k.ID, "coffer heirs "+fmt.Sprintf(info, args...), n)
 	if err != nil {
@@ -121,6 +123,7 @@ func (k *Kit) derive(secret []byte, n int, info string, args ...any) []byte {
 // Person returns 1, 2 or 3.
 func (s HeirSheet) Person() int { return int(s[0] >> checksumBits) }
 
+// secret returns the 16 secret bytes of the sheet, from its numbers 2 to 9.
 func (s HeirSheet) secret() (b []byte) {
 	for _, v := range s[1:] {
 		b = binary.BigEndian.AppendUint16(b, v)
@@ -128,7 +131,8 @@ func (s HeirSheet) secret() (b []byte) {
 	return b
 }
 
-// Number returns number n, from 1, as it is printed.
+// Number returns number n, from 1, as it is printed: six digits in two groups. Its remainder by checkPrime is n, so
+// that [HeirSheet.Set] can detect typing mistakes.
 func (s HeirSheet) Number(n int) string {
 	v := int(s[n-1])*checkPrime + n
 	return fmt.Sprintf("%03d %03d", v/1000, v%1000)
@@ -136,8 +140,8 @@ func (s HeirSheet) Number(n int) string {
 
 var sixDigits = regexp.MustCompile(`^[0-9]{6}$`)
 
-// Set reads number n, from 1, as people type it. It finds a wrong digit, two swapped digits, and a number of another
-// place.
+// Set parses number n, from 1, as people type it, and stores it in s. It returns an error for a wrong digit, for two
+// swapped digits, and for a number from another position on the sheet.
 func (s *HeirSheet) Set(n int, text string) error {
 	text = strings.NewReplacer(" ", "", ".", "", ",", "", "-", "").Replace(text)
 	if !sixDigits.MatchString(text) {
@@ -168,7 +172,8 @@ func (p Profile) Heirs() Method {
 	return Method{}
 }
 
-// Ways returns the methods with which this version can open the key.
+// Ways returns the methods with which this version can open the key. It leaves out unknown kinds, and the method for
+// heirs if their sheets were removed.
 func (p Profile) Ways() []Method {
 	return slices.DeleteFunc(slices.Clone(p.Methods), func(m Method) bool {
 		hasSheets := m.Kind == MethodHeirs && m.Kit != nil
@@ -227,7 +232,8 @@ func (kits Kits) Open(a, b HeirSheet) (seal.Key, error) {
 	return seal.Key{}, errNoPair
 }
 
-// removeKit makes the repository of keys at the target b refuse its sheets.
+// removeKit removes the [Kit] from the profile in the repository of keys at the target b. Then the heirs' sheets cannot
+// open this key there any more.
 func removeKit(ctx context.Context, b upstream.Backend, keys *seal.Keys) error {
 	copies, err := readProfiles(ctx, b, keys.RepositoryID())
 	if err != nil {

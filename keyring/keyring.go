@@ -76,13 +76,15 @@ func (s State) All() []seal.Key { return Union(s.Own, s.Read...) }
 // Outdated reports whether a newer key than this machine's is known to exist.
 func (s State) Outdated() bool { return !s.Newer.Since.IsZero() }
 
-// Ending reports whether the newest key is being replaced, here or on another machine.
+// Ending reports whether the newest key will soon be out of use: this machine has made its successor, or another
+// machine has replaced it.
 func (s State) Ending() bool { return len(s.Next) > 0 || s.Outdated() }
 
 // profileFits reports whether the profile describes the newest key, if there is a key.
 func (s State) profileFits() bool { return len(s.Own) == 0 || s.Profile.Describes(s.Own[0]) }
 
-// abandoned returns the state that follows a recovery that will never finish.
+// abandoned returns the state after an unfinished recovery is given up. It has no keys in use, and keeps the recovered
+// keys in [State.Aside].
 func (s State) abandoned() State { return State{Aside: Union(s.Aside, s.Own...)} }
 
 // Ring contains the keys of this machine. Several goroutines and processes may use it at the same time.
@@ -160,7 +162,8 @@ func readState(file string) (State, error) {
 	return s, nil
 }
 
-// State reads the keys again, because another process may have changed them.
+// State returns the current state. It reads the file each time, because another process may have changed it. If the
+// file cannot be read, State returns the last known state.
 func (r *Ring) State() State {
 	// Load has reported a bad file, and a running service must go on.
 	s, _ := r.read()
@@ -207,8 +210,9 @@ func (r *Ring) change(fn func(*State) error) error {
 	return durable.WriteFile(r.file, changed, 0o600)
 }
 
-// Begin gives keys to a machine that is being set up. p describes the first, which is the newest. An interrupted setup
-// may have left one of the keys. Any other key is an error, because backups may need it.
+// Begin stores the keys of a machine that is being set up. p describes the first key, which is the newest. Begin fails
+// if the machine already has a newest key that is not among keys, because backups may need that key. The keys of an
+// unfinished recovery are an exception: they move to [State.Aside].
 func (r *Ring) Begin(p Profile, keys ...seal.Key) error {
 	const recovering = false
 	return r.begin(p, keys, recovering)
@@ -266,8 +270,8 @@ func FirstKey(dir string) (seal.Key, error) {
 	return r.Next()
 }
 
-// Next returns a key that is not in use yet, for [Ring.UseNext]. After an interruption, it returns the same key,
-// because it may be on paper already.
+// Next returns a new key that is not in use yet, for [Ring.UseNext]. It saves the key, and later calls return it again,
+// because it may be on paper already. After nextLifetime, Next makes another key, unless the machine has no key yet.
 func (r *Ring) Next() (key seal.Key, err error) {
 	err = r.change(func(s *State) error {
 		// The first key of a machine never expires, because a vault may know it already.
@@ -282,7 +286,7 @@ func (r *Ring) Next() (key seal.Key, err error) {
 	return key, err
 }
 
-// DropNext deletes the key of [Ring.Next].
+// DropNext deletes the unused key that [Ring.Next] has made.
 func (r *Ring) DropNext() error {
 	return r.change(func(s *State) error {
 		s.Next = nil
@@ -342,7 +346,8 @@ func (r *Ring) Add(way Method) error {
 	return r.update(r.Key(), func(s *State) { s.Profile = s.Profile.With(way) })
 }
 
-// update lets fn change what is known about key. If key is no longer the newest, nothing changes.
+// update lets fn change the state, signs the profile again, and saves the result. If key is no longer the newest key,
+// nothing changes, because fn would then describe the wrong key.
 func (r *Ring) update(key seal.Key, fn func(*State)) error {
 	return r.change(func(s *State) error {
 		if s.Own[0].Equal(key) {

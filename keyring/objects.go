@@ -51,7 +51,7 @@ func put(ctx context.Context, b upstream.Backend, name string, data []byte, o up
 	return nil
 }
 
-// listNames returns the first n names of [upstream.Backend.List].
+// listNames returns the first n names in b that begin with prefix and sort after the name after.
 func listNames(ctx context.Context, b upstream.Backend, prefix, after string, n int) (all []string, err error) {
 	enough := errors.New("enough names")
 	err = b.List(ctx, prefix, after, func(i upstream.Info) error {

@@ -29,8 +29,9 @@ type Newer struct {
 	Since time.Time `json:"since"`
 }
 
-// Sync writes the small files that describe and link the keys at the target b, if they are missing or out of date. It
-// also reads what other machines have written there about the newest key. It returns the profile of this key.
+// Sync writes the profile of the newest key to the target b, and links the repositories of the newest key and of each
+// older key. It skips files that are up to date. Then it adds to the ring what other machines have written there: older
+// keys, methods, and the mark of a newer key. It returns the merged profile.
 func (r *Ring) Sync(ctx context.Context, b upstream.Backend, target seal.ID) (Profile, error) {
 	state := r.State()
 	newest := state.Own[0].Repository(target)
@@ -69,7 +70,8 @@ func storeOlder(ctx context.Context, b upstream.Backend, newest *seal.Keys, olde
 	return ensureSealed(ctx, b, newest, name, append([]byte{byte(age)}, raw[:]...))
 }
 
-// markReplaced records in the repository of an old key that the key with the profile newest has replaced it.
+// markReplaced records in the repository of an old key that the key with the profile newest has replaced it. If the
+// owner has made or removed sheets for heirs with the newest key, it also revokes the sheets of the old key.
 func markReplaced(ctx context.Context, b upstream.Backend, old *seal.Keys, newest Profile) error {
 	// Only a repository that exists at this target gets the mark.
 	objects, err := listNames(ctx, b, Folder(old.RepositoryID()), "", 1)
@@ -139,7 +141,8 @@ func Reach(ctx context.Context, b upstream.Backend, target seal.ID, keys ...seal
 	return keys, nil
 }
 
-// olderKeys returns the keys in the repository of keys, the newest first.
+// olderKeys returns the older keys that [storeOlder] has stored in the repository of keys, the newest first. It skips
+// damaged objects.
 func olderKeys(ctx context.Context, b upstream.Backend, keys *seal.Keys) ([]seal.Key, error) {
 	// Each content begins with the age of its key, so byte order puts the newest first.
 	all, err := readSealed(ctx, b, keys, olderFolder)
@@ -159,7 +162,8 @@ func olderKeys(ctx context.Context, b upstream.Backend, keys *seal.Keys) ([]seal
 	return older, nil
 }
 
-// Union returns keys, followed by those of more that are new. It does not change keys.
+// Union returns keys, followed by the keys in more that it lacks. It adds no keys beyond a total of maxKeys. It does
+// not modify the slice keys.
 func Union(keys []seal.Key, more ...seal.Key) []seal.Key {
 	for _, key := range more {
 		if len(keys) < maxKeys && !slices.ContainsFunc(keys, key.Equal) {
@@ -169,7 +173,8 @@ func Union(keys []seal.Key, more ...seal.Key) []seal.Key {
 	return keys
 }
 
-// FindNewer returns the last replacement of keys that the target b knows, or the zero value.
+// FindNewer returns the latest mark which says that another key has replaced keys; see [markReplaced]. It returns the
+// zero value if the target b has no such mark.
 func FindNewer(ctx context.Context, b upstream.Backend, keys *seal.Keys) (Newer, error) {
 	all, err := readSealed(ctx, b, keys, newerFolder)
 	if err != nil {

@@ -56,7 +56,8 @@ func QRText(key seal.Key) string {
 	return paperMark + strings.ReplaceAll(strings.Join(lines[:], ""), "-", "")
 }
 
-// checksum includes the number of the line, so that swapped lines are found.
+// checksum returns the check bytes for part, the bytes of the key in one line. They depend on the number of the line,
+// so that swapped lines are detected.
 func checksum(line int, part []byte) []byte {
 	sum := sha256.Sum256(append([]byte{'p', 'a', 'p', 'e', 'r', byte(line)}, part...))
 	return sum[:lineChecksum]
@@ -78,8 +79,8 @@ func ParsePaperLine(n int, text string) ([]byte, error) {
 	return raw[:lineKey], nil
 }
 
-// IsPaperLine reports whether a text is a line of a paper key, or number 1 of a sheet. Some people type it where a
-// password is expected. This must not use up a try.
+// IsPaperLine reports whether a text is a line of a paper key, or number 1 of an heir's sheet. Some people type such a
+// text where a password is expected. Callers check this first, so that the mistake costs no try in the vault.
 func IsPaperLine(text string) bool {
 	for n := range PaperLines {
 		if _, err := ParsePaperLine(n+1, text); err == nil {
@@ -141,7 +142,7 @@ func (all *paperKeys) UnmarshalJSON(raw []byte) error {
 	return nil
 }
 
-// normalize removes separators, and replaces letters that look like 0 or 1.
+// normalize converts s to upper case, removes separators, and replaces letters that look like 0 or 1.
 func normalize(s string) string {
 	return strings.Map(func(r rune) rune {
 		switch r {

@@ -171,9 +171,11 @@ func (p Profile) Has(kind string) bool {
 	return slices.ContainsFunc(p.Methods, func(m Method) bool { return m.Kind == kind })
 }
 
-// Describes reports whether p is an unchanged profile of key.
+// Describes reports whether p belongs to key, and nobody has changed it without the key. It verifies the MAC.
 func (p Profile) Describes(key seal.Key) bool { return p.signedBy(key.Keys(p.Repository)) }
 
+// signedBy reports whether the MAC of p is valid for keys. For a profile from a target, it checks the stored bytes, and
+// not a new encoding.
 func (p Profile) signedBy(keys *seal.Keys) bool {
 	file := p.stored
 	if file == nil {
@@ -197,6 +199,7 @@ func readProfiles(ctx context.Context, b upstream.Backend, id seal.ID) (copies [
 // maxBrackets limits the depth of a profile, because the indented encoding of a deep unknown field would be huge.
 const maxBrackets = 256
 
+// countBrackets returns the number of opening brackets in JSON, which is an upper bound of its depth.
 func countBrackets(raw []byte) int {
 	return bytes.Count(raw, []byte("[")) + bytes.Count(raw, []byte("{"))
 }
@@ -219,7 +222,8 @@ func parseProfile(raw []byte, id seal.ID) Profile {
 // sameFile reports whether two results of [parseProfile] come from the same bytes, or are both unreadable.
 func (p Profile) sameFile(other Profile) bool { return bytes.Equal(p.stored, other.stored) }
 
-// mergeSigned merges p with those copies that keys have signed.
+// mergeSigned merges p with the copies that keys have signed, and returns the result with a new MAC. It skips a copy
+// that would make the profile too large.
 func (p Profile) mergeSigned(keys *seal.Keys, copies []Profile) Profile {
 	// The first copy is written first, so its unknown fields count.
 	for _, c := range slices.Backward(copies) {

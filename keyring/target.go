@@ -85,10 +85,11 @@ func HasRepository(ctx context.Context, b upstream.Backend, id seal.ID) (bool, e
 	return len(some) > 0, err
 }
 
-// listProfiles returns the profiles of all repositories at a target, the newest key first. It includes a copy that
-// differs, and verifies nothing. The error is [ErrNotSetUp] if there is no repository.
+// listProfiles returns the profiles of all repositories at a target, the newest key first. If the two copies of a
+// profile differ, it returns both. It verifies nothing. The error is [ErrNotSetUp] if there is no repository.
 //
-// It has no limit, because anyone who can write to the target could then hide a repository behind empty ones.
+// It does not limit the number of repositories. Otherwise, anyone who can write to the target could hide a repository
+// behind empty ones.
 func listProfiles(ctx context.Context, b upstream.Backend) ([]Profile, error) {
 	if _, err := LoadTarget(ctx, b); errors.Is(err, ErrVersion) {
 		return nil, err
@@ -155,8 +156,9 @@ func Look(ctx context.Context, b upstream.Backend) (Public, error) {
 	return found, nil
 }
 
-// Open returns the id of a target at which one of the keys opens a repository, and the result of [Reach]. It needs no
-// public file. The error is [ErrNotSetUp] if the target has no repository, and [seal.ErrKey] if the keys open none.
+// Open finds a repository at the target b that one of keys opens. It returns the id of the target, and keys followed by
+// the older keys that they open; see [Reach]. It works even if the public files are lost. The error is [ErrNotSetUp] if
+// the target has no repository, and [seal.ErrKey] if the keys open none.
 func Open(ctx context.Context, b upstream.Backend, keys ...seal.Key) (seal.ID, []seal.Key, error) {
 	all, err := listProfiles(ctx, b)
 	if err != nil {
