@@ -9,8 +9,8 @@ import (
 	"sync"
 )
 
-// CutRange converts the range of a Get to an offset and a length within an object
-// of size bytes.
+// CutRange converts the range of a Get to an offset and a length within an object of size bytes. A negative off counts
+// from the end, and a negative n means the rest of the object.
 func CutRange(off, n, size int64) (int64, int64) {
 	if off < 0 {
 		off = max(size+off, 0)
@@ -76,8 +76,8 @@ func CopyBody(ctx context.Context, w io.Writer, body io.Reader, size int64) (tot
 	}
 }
 
-// Fill reads until buffer is full or r ends. io.ReadFull returns io.ErrUnexpectedEOF if r ends early, which is also the
-// error of an HTTP body that was cut off. Fill tells the two apart.
+// Fill reads until buffer is full or r ends. end reports that r has returned io.EOF. Unlike io.ReadFull, Fill does not
+// turn this into io.ErrUnexpectedEOF, which is also the error of an HTTP body that was cut off.
 func Fill(r io.Reader, buffer []byte) (n int, end bool, err error) {
 	for n < len(buffer) && err == nil {
 		var m int

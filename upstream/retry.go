@@ -30,9 +30,9 @@ const maxOutage = 5 * time.Minute
 // longKey is the key of a [sync.Map] in a context. It contains the *RetryPolicy of each backend that has answered.
 type longKey struct{}
 
-// LongTask marks the context of a long task. Once a backend has answered, a short failure of the network does not end
-// the task. A task within another one shares its mark. Each command and each job of the service is marked as a whole,
-// so the first and the last request of a backup are as patient as the others.
+// LongTask marks the context of a long task, such as a command or a job of the service. Once a backend has answered in
+// this task, its failed requests are repeated for up to maxOutage. So a short failure of the network does not end the
+// task. If ctx is marked already, LongTask returns it unchanged.
 func LongTask(ctx context.Context) context.Context {
 	if ctx.Value(longKey{}) != nil {
 		return ctx
@@ -43,8 +43,10 @@ func LongTask(ctx context.Context) context.Context {
 // RetryAlways is for requests that may be repeated after any error.
 func RetryAlways(error) bool { return true }
 
-// Put is like [RetryPolicy.Do] for a try that stores body as name in b. It repeats try if body can seek. A repeated
-// write with a condition may find the object of an attempt whose answer was lost. This counts as success.
+// Put is like [RetryPolicy.Do] for a function try that stores body as name in b. It repeats try only if body can seek.
+//
+// An attempt may succeed although its answer is lost. The next attempt then fails with [ErrExists] if the write has a
+// condition. In this case, Put compares the stored object with body, and succeeds if they are equal.
 func (p *RetryPolicy) Put(
 	ctx context.Context, b Backend, name string, body io.Reader, try func() (Info, error),
 ) (info Info, err error) {
@@ -100,8 +102,9 @@ func compareObject(ctx context.Context, b Backend, name string, body io.Reader) 
 	return info, nil
 }
 
-// Do calls try until it succeeds or fails for good. It repeats only after [ErrUnavailable], and only if again
-// returns true.
+// Do calls try, and repeats it after [ErrUnavailable], with growing delays. It stops after p.Retries repetitions, or
+// when again returns false for the error. In a [LongTask], it waits up to maxOutage for a backend that has answered
+// before.
 func (p *RetryPolicy) Do(ctx context.Context, again func(error) bool, try func() error) error {
 	var firstFailure time.Time
 	for attempt := 0; ; attempt++ {
@@ -139,8 +142,8 @@ func (p *RetryPolicy) recordAnswer(ctx context.Context) {
 	}
 }
 
-// waitsOutOutage reports whether ctx belongs to a [LongTask] that still waits for the backend. The current request
-// has been failing since firstFailure.
+// waitsOutOutage reports whether a request that has been failing since firstFailure may be repeated beyond p.Retries.
+// This is true in a [LongTask] in which the backend has answered, until the failure has lasted for maxOutage.
 func (p *RetryPolicy) waitsOutOutage(ctx context.Context, firstFailure time.Time) bool {
 	answered, long := ctx.Value(longKey{}).(*sync.Map)
 	if !long {

@@ -15,8 +15,8 @@ const minProgress = 64 << 10
 // Opener makes one attempt of [Backend.Get].
 type Opener func(off, n int64) (io.ReadCloser, Info, error)
 
-// Get is like [RetryPolicy.Do] for open. If a read fails with [ErrUnavailable], the reader opens the rest of the
-// range, unless the object has been replaced.
+// Get calls open for a range, with the repetitions of [RetryPolicy.Do], and returns a reader of the range. If a read
+// fails with [ErrUnavailable], the reader calls open again for the rest. It fails if the object was replaced meanwhile.
 func (p *RetryPolicy) Get(ctx context.Context, off, n int64, open Opener) (io.ReadCloser, Info, error) {
 	d := &download{policy: p, ctx: ctx, open: open}
 	info, err := d.request(off, n)
@@ -79,8 +79,9 @@ func (d *download) Read(p []byte) (int, error) {
 	return 0, cmp.Or(d.err, io.EOF)
 }
 
-// resume replaces the answer that has failed with cause. A refusal or a cancellation does not become
-// [io.ErrUnexpectedEOF], because callers would take the object for damaged.
+// resume requests the rest of the range after a read has failed with cause. It returns an error if cause is not
+// [ErrUnavailable], if the download has broken too often, or if the object has changed. A refusal or a cancellation
+// does not become [io.ErrUnexpectedEOF], because callers would take the object for damaged.
 func (d *download) resume(cause error) error {
 	if cause == io.EOF {
 		return fmt.Errorf("the object has become shorter: %w", io.ErrUnexpectedEOF)

@@ -20,8 +20,9 @@ import (
 // never leave a name whose clusters are free, or have a second name: removing that name would later free the clusters
 // of another object. So clusters are stored before a name refers to them, and freed after the name is gone.
 
-// barrier makes all earlier changes durable. The first one of a Backend always flushes, because another process may
-// have been killed before its own barrier.
+// barrier makes all earlier changes durable on a file system without a journal, by flushing the whole file system. It
+// skips the flush if no object was renamed since the last one. The first barrier of a Backend always flushes, because
+// another process may have been killed before its own barrier.
 func (f *Backend) barrier() error {
 	f.flushing.Lock()
 	defer f.flushing.Unlock()
@@ -36,8 +37,9 @@ func (f *Backend) barrier() error {
 	return err
 }
 
-// CreateFolders creates folders in advance, if the file system has no journal. There, a cut while a folder is created
-// can damage it, and the kernel then makes the whole disk read-only. No order of calls prevents this.
+// CreateFolders creates folders in advance, if the file system has no journal. There, a power cut while a folder is
+// created can damage it, and the kernel then makes the whole disk read-only. No order of calls prevents this, so later
+// writes should not have to create folders.
 func (f *Backend) CreateFolders(ctx context.Context, names []string) (err error) {
 	defer explain(&err, "creating folders")
 	if !f.noJournal {
@@ -57,7 +59,8 @@ func (f *Backend) CreateFolders(ctx context.Context, names []string) (err error)
 	return errors.Join(f.barrier(), f.syncTmp())
 }
 
-// syncTmp makes the allocation of clusters durable, and also the names that have left .coffer/tmp.
+// syncTmp syncs the folder .coffer/tmp, if the file system has no journal. This makes the allocation of clusters
+// durable, and also the removal of names from this folder.
 func (f *Backend) syncTmp() error {
 	if !f.noJournal {
 		return nil
@@ -65,7 +68,8 @@ func (f *Backend) syncTmp() error {
 	return durable.SyncNames(f.tmp)
 }
 
-// holdClusters keeps the clusters of the file at p allocated until release is called, even if the file loses its name.
+// holdClusters keeps the file at p open until release is called, if the file system has no journal. So the clusters of
+// the file stay allocated until the caller has durably removed or replaced its name.
 func (f *Backend) holdClusters(p string) (release func()) {
 	// FUSE would rename an open file to a hidden name, which a cut leaves behind.
 	if !f.noJournal || durable.OnFUSE(f.tmp) {
@@ -80,7 +84,8 @@ func (f *Backend) holdClusters(p string) (release func()) {
 	return func() { _ = file.Close() }
 }
 
-// discard removes a file or a folder that is no object.
+// discard removes a file or a folder that is no object, such as a temporary file or an upload. Without a journal, it
+// makes the removal of the name durable before the clusters of a file are freed.
 func (f *Backend) discard(p string) error {
 	if !f.noJournal {
 		return f.root.RemoveAll(p)

@@ -13,7 +13,8 @@ import (
 // A power cut can leave a name without a file on NTFS, and each access to it fails. Such a name must neither hide the
 // other objects of its folder, nor be left out silently. So a listing shows it as an empty object.
 
-// readDamagedDir is like readDir, for a folder in which some objects cannot be described.
+// readDamagedDir lists a folder after the usual listing has failed with EIO. It describes each entry separately, and
+// shows an object whose file is broken as empty.
 func (f *Backend) readDamagedDir(dir string) ([]fs.DirEntry, error) {
 	names, err := f.names(dir)
 	if err != nil {

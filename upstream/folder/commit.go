@@ -104,8 +104,9 @@ func (f *Backend) commit(ctx context.Context, temp, name string, o upstream.PutO
 	return fmt.Errorf("folder %q is removed again and again: %w", dir, upstream.ErrUnavailable)
 }
 
-// syncRenamed makes a file durable that was moved to the folder d. With deferred, it leaves the flush of a file system
-// without a journal to the next barrier.
+// syncRenamed makes the new name of a file durable, after the file was moved from .coffer/tmp to the folder d. A file
+// system without a journal also needs a [Backend.barrier]. With deferred, syncRenamed leaves this slow step to a later
+// change.
 func (f *Backend) syncRenamed(d *os.File, deferred bool) error {
 	f.flushed.Store(false)
 	if err := f.syncTmp(); err != nil {
@@ -275,8 +276,8 @@ func (s *dirs) sync(dir string) error {
 	return errors.Join(durable.SyncNames(d), d.Close())
 }
 
-// prune removes dir and its parents if they are empty. It ignores errors, because empty folders are
-// harmless.
+// prune removes dir and its parents, up to the first folder that is not empty. It ignores errors, because empty folders
+// are harmless.
 func (s *dirs) prune(dir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

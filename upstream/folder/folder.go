@@ -115,9 +115,9 @@ func open(dir string, m mode) (*Backend, error) {
 	return f, nil
 }
 
-// prepare checks the marker, the file that makes a folder a backend. If it is missing, and m is creating or the folder
-// is a copy without hidden files, prepare creates the folders of a backend and then the marker. It also removes what
-// interrupted writers left behind.
+// prepare checks the marker, the file that makes a folder a backend. The marker may be missing only if m is creating,
+// or if the folder is a copy without hidden files. Unless the folder is only read, prepare then creates the hidden
+// folders, writes a missing marker, and removes what interrupted writers left behind.
 func (f *Backend) prepare(m mode) error {
 	f.form = layout.Detect(func(path string) error {
 		_, err := f.root.Stat(path)
@@ -286,6 +286,8 @@ func (f *Backend) put(ctx context.Context, name string, o upstream.PutOptions, f
 	return info, nil
 }
 
+// Get implements [upstream.Backend]. It also reads an object of a repository whose tail is damaged; see
+// [layout.Salvageable].
 func (f *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	file, info, err := f.open(ctx, name, layout.Strict)
 	if layout.Salvageable(name, err) {
@@ -317,7 +319,7 @@ func (f *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 	return cmp.Or(fnErr, err)
 }
 
-// readDir implements [layout.ReadDir].
+// readDir implements [layout.ReadDir]. A missing folder counts as empty only if the disk is still mounted.
 func (f *Backend) readDir(dir string) ([]fs.DirEntry, error) {
 	entries, err := f.entries(dir)
 	switch {
@@ -339,6 +341,7 @@ func (f *Backend) entries(dir string) ([]fs.DirEntry, error) {
 	return entries, errors.Join(err, d.Close())
 }
 
+// Delete implements [upstream.Backend]. A missing file counts as deleted only if the disk is still mounted.
 func (f *Backend) Delete(ctx context.Context, name string) (err error) {
 	defer explain(&err, "deleting %q", name)
 	if err := errors.Join(f.form.CheckWritable(), upstream.CheckName(name), ctx.Err()); err != nil {
@@ -368,7 +371,8 @@ func (f *Backend) Copy(ctx context.Context, dst, src string, o upstream.PutOptio
 	return f.put(ctx, dst, o, fill)
 }
 
-// open opens the file of an object. The caller closes it.
+// open opens the file of an object, and lets how describe it. The caller closes the file. If it is missing, the error
+// is [upstream.ErrNotExist], or [upstream.ErrUnavailable] if the whole disk is gone.
 func (f *Backend) open(ctx context.Context, name string, how layout.Describer) (*os.File, upstream.Info, error) {
 	if err := errors.Join(upstream.CheckName(name), ctx.Err()); err != nil {
 		return nil, upstream.Info{}, err

@@ -31,8 +31,8 @@ type Later struct {
 	idle    *time.Timer
 }
 
-// NewLater returns a folder that can move, for example with its disk. Each time the folder is
-// opened, find returns its path.
+// NewLater returns a [Later], and does not open the folder yet. It calls find for the path each time it opens the
+// folder, because a disk may be mounted at another place by then.
 func NewLater(find func() (string, error)) *Later { return &Later{find: find} }
 
 // NewReader is like [NewLater], but opening the folder creates and removes no files. The caller must only read.

@@ -22,6 +22,7 @@ const partsFolder = layout.Own + "/parts"
 // An upload is the folder .coffer/parts/ID. Its file "upload" contains the name and the metadata of the
 // object. "00001" is part 1.
 
+// StartMultipart implements [upstream.ObjectBackend]. It creates the folder of the upload, with the file "upload".
 func (f *Backend) StartMultipart(ctx context.Context, name string, o upstream.PutOptions) (_ string, err error) {
 	defer explain(&err, "starting upload of %q", name)
 	if err := errors.Join(upstream.CheckName(name), upstream.CheckMeta(o.Meta), ctx.Err()); err != nil {
@@ -88,7 +89,7 @@ func (f *Backend) moveDurably(temp, dir, base string) error {
 	return errors.Join(f.syncRenamed(d, deferred), d.Close())
 }
 
-// readUpload reads what StartMultipart wrote.
+// readUpload returns the description of an upload and the metadata for its object, from the file "upload".
 func (f *Backend) readUpload(id string) (upstream.Upload, map[string]string, error) {
 	if !isUploadID(id) {
 		return upstream.Upload{}, nil, fmt.Errorf("upload %.40q: %w", id, upstream.ErrNotExist)
@@ -142,6 +143,7 @@ func (f *Backend) PutPart(
 
 func partFile(number int) string { return fmt.Sprintf("%05d", number) }
 
+// CompleteMultipart implements [upstream.ObjectBackend]. It copies the parts into one new file, and then removes them.
 func (f *Backend) CompleteMultipart(
 	ctx context.Context, name, id string, parts []upstream.Part, o upstream.PutOptions,
 ) (info upstream.Info, err error) {
@@ -214,6 +216,7 @@ func (f *Backend) AbortMultipart(ctx context.Context, name, id string) error {
 	return nil
 }
 
+// ListMultipart implements [upstream.ObjectBackend]. Uploads of the same name are ordered by their start.
 func (f *Backend) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	uploads, err := f.uploads(ctx, prefix)
 	if err != nil {

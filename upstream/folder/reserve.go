@@ -40,8 +40,8 @@ func (f *Backend) putReserved(
 	return f.putPlain(ctx, name, body, size, o)
 }
 
-// shrinkReserve frees enough of the reserve to write size bytes and their folders. It reports false if
-// there was no reserve.
+// shrinkReserve frees enough of the reserve to write size bytes and their folders, or all of it if it is smaller. It
+// reports whether it has freed any space.
 func (f *Backend) shrinkReserve(size int64) bool {
 	file, err := f.root.OpenFile(layout.Reserve, os.O_RDWR, 0)
 	if err != nil {
@@ -95,7 +95,8 @@ func (f *Backend) ensureReserve() {
 	allocate(file, size)
 }
 
-// Free implements [upstream.Backend]. Some network and FUSE file systems do not report their size.
+// Free implements [upstream.Backend]. It returns [math.MaxInt64] if the size of the disk is unknown, as on some network
+// and FUSE file systems.
 func (f *Backend) Free(context.Context) (int64, error) {
 	free, whole, err := disk.Room(f.dir)
 	if err != nil || whole <= 0 {

@@ -14,10 +14,12 @@ const (
 	lockSet  = unix.F_SETLK
 )
 
-// renameat renames a file. The caller holds the lock of the name, and has checked whether it exists.
+// renameat renames a file, and replaces an existing one. On Linux, the last parameter forbids the replacement. Here it
+// is ignored: the caller holds the lock of the name, and has checked whether it exists.
 func renameat(fromDir int, from string, toDir int, to string, _ bool) error {
 	return unix.Renameat(fromDir, from, toDir, to)
 }
 
-// allocate does nothing: there is no reserve on these systems.
+// allocate would give the reserve its disk space; see reserve.go. On these systems it does nothing, so the reserve
+// stays empty.
 func allocate(*os.File, int64) {}

@@ -28,5 +28,6 @@ func renameat(fromDir int, from string, toDir int, to string, absent bool) error
 	return unix.Renameat(fromDir, from, toDir, to)
 }
 
-// allocate reserves space for a file.
+// allocate gives the reserve f size bytes of disk space; see reserve.go. It ignores errors, because the folder also
+// works without a reserve.
 func allocate(f *os.File, size int64) { _ = unix.Fallocate(int(f.Fd()), 0, 0, size) }

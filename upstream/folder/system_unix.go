@@ -23,7 +23,8 @@ var (
 	}
 )
 
-// move moves a temporary file. If absent is set, an existing name is an error. The caller holds the lock of the name.
+// move renames temp, a file in .coffer/tmp, to the name to in toDir. If absent is set, Linux refuses to replace an
+// existing file; see renameat. The caller holds the lock of the name.
 func (f *Backend) move(temp string, toDir *os.File, to string, absent bool) error {
 	return renameat(int(f.tmp.Fd()), temp, int(toDir.Fd()), to, absent)
 }

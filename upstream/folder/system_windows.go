@@ -29,7 +29,9 @@ var (
 	}
 )
 
-// move moves a temporary file. The caller holds the lock of the name, and has checked whether it exists.
+// move renames temp, a file in .coffer/tmp, to the name to in toDir, and replaces an existing file. On Linux, the last
+// parameter forbids the replacement. Here it is ignored: the caller holds the lock of the name, and has checked whether
+// it exists.
 func (f *Backend) move(temp string, toDir *os.File, to string, _ bool) error {
 	dir, err := filepath.Rel(f.root.Name(), toDir.Name())
 	if err != nil {
@@ -63,5 +65,6 @@ func lockByte(file *os.File, n byte) (unlock func(), err error) {
 	}
 }
 
-// allocate reserves space for a file.
+// allocate gives the reserve f size bytes of disk space, by extending the file; see reserve.go. It ignores errors,
+// because the folder also works without a reserve.
 func allocate(f *os.File, size int64) { _ = f.Truncate(size) }

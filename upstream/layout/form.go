@@ -24,8 +24,9 @@ const (
 var ErrDownload = errhint.With(errors.New("this folder is a downloaded bucket, so coffer only reads it"),
 	"Add another target for new backups: coffer target add")
 
-// Detect returns the form of a folder. stat returns nil or [fs.ErrNotExist] for a path in it. After any other error,
-// the form is Native. Then a download counts as not mounted.
+// Detect returns the form of a folder. It is a [Download] if it has coffer.json under its plain name, and has neither
+// the native file of this object nor the marker. stat returns nil or [fs.ErrNotExist] for a path in the folder. After
+// any other error, the form is Native.
 func Detect(stat func(path string) error) Form {
 	lacks := func(path string) bool { return errors.Is(stat(path), fs.ErrNotExist) }
 	if stat(Download.TargetFile()) == nil && lacks(Native.TargetFile()) && lacks(Marker) {
@@ -54,7 +55,7 @@ func (f Form) Size(length int64) int64 {
 	return max(length-TailSize, 0)
 }
 
-// CheckWritable returns [ErrDownload] or nil.
+// CheckWritable returns [ErrDownload] for a downloaded bucket, which coffer must not change.
 func (f Form) CheckWritable() error {
 	if f == Download {
 		return ErrDownload
@@ -80,7 +81,8 @@ func Salvageable(name string, err error) bool {
 	return errors.Is(err, upstream.ErrDamaged) && strings.HasPrefix(name, "repo/")
 }
 
-// WithoutTail is the Describer that ignores the tail, unless the file is too short for any content.
+// WithoutTail is the Describer for a file whose tail is damaged. It derives the size from the length of the file, and
+// returns no ETag and no metadata. A file that is too short for any content is left to [Strict].
 func WithoutTail(form Form, file io.ReaderAt, length int64) (upstream.Info, error) {
 	if size := form.Size(length); size > 0 {
 		return upstream.Info{Size: size}, nil

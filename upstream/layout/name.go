@@ -86,8 +86,9 @@ func isPlain(c byte, offset int) bool {
 	return (c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') || c == '-' || c == '_'
 }
 
-// decodePiece decodes the name of a file or folder, which stands for a part of an object name. If a folder is the last
-// one of a segment, the part ends with "/". ok is false if encodeSegments never returns entry.
+// decodePiece decodes entry, the name of a file or folder, to the piece of an object name that it stands for. The piece
+// of a folder ends with "/", unless a long segment continues inside the folder. ok is false if [Path] never produces
+// such an entry.
 func decodePiece(entry string, isDir bool) (piece string, ok bool) {
 	var escaped string
 	var isCut bool

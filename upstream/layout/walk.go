@@ -108,7 +108,7 @@ func (w *walker) walk(f *folder) error {
 	return nil
 }
 
-// report passes one object to w.fn.
+// report passes one object to w.fn. It skips a file that was deleted meanwhile, and a name that it has just reported.
 func (w *walker) report(name string, e fs.DirEntry) error {
 	// The file may have been deleted meanwhile, and a cloud drive may have two files of one name.
 	file, err := e.Info()

@@ -68,7 +68,8 @@ type ShareEnv interface {
 	AwaitShare() // returns when the share answers
 }
 
-// probe asks two questions that no cache of this machine can answer: the free space, and a name that nobody has used.
+// probe reports whether the share at dir answers. It asks two questions that no cache of this machine can answer: the
+// free space, and whether a random name exists.
 func probe(dir string) bool {
 	if e, simulated := env.As[ShareEnv](); simulated {
 		e.AwaitShare()
@@ -141,7 +142,8 @@ func impatient() context.Context {
 	return ctx
 }
 
-// active reports whether calls need a deadline.
+// active reports whether the folder is or has been on a share, so that calls need a deadline. It reads the mount table
+// at most once in mountsAge.
 func (g *Guard) active() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -197,7 +199,7 @@ func (g *Guard) noteAnswer() {
 	g.silentSince = time.Now()
 }
 
-// abandon keeps new calls from beginning until release is called.
+// abandon counts a call that its caller has given up, but that still runs. No new call begins until release is called.
 func (g *Guard) abandon() (release func()) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -235,7 +237,8 @@ func (g *Guard) wait(ctx context.Context, done <-chan struct{}, tick func()) err
 	}
 }
 
-// overdue returns an error if the share has been silent for too long.
+// overdue returns [upstream.ErrSilent] if the share has been silent for too long. The limit is shorter if the share has
+// never answered, and shortest if ctx is done.
 func (g *Guard) overdue(ctx context.Context) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()

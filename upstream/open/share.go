@@ -68,6 +68,7 @@ func (s *guardedFolder) Put(
 	})
 }
 
+// Get opens an object through the guard. On a share, each read of the result also passes through the guard.
 func (s *guardedFolder) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	if !s.guard.active() {
 		return s.folder.Get(ctx, name, off, n)
@@ -83,6 +84,7 @@ func (s *guardedFolder) Get(ctx context.Context, name string, off, n int64) (io.
 	return &guardedReader{ctx: ctx, guard: s.guard, file: d.ReadCloser}, d.info, nil
 }
 
+// List lists through the guard. The loan keeps an abandoned listing from calling fn after List has returned.
 func (s *guardedFolder) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	var l loan
 	defer l.end()
@@ -117,6 +119,7 @@ func (s *guardedFolder) AbortMultipart(ctx context.Context, name, id string) err
 	return s.guard.Do(ctx, func() error { return s.folder.AbortMultipart(ctx, name, id) })
 }
 
+// ListMultipart uses a loan for the same reason as [guardedFolder.List].
 func (s *guardedFolder) ListMultipart(ctx context.Context, prefix string, fn func(upstream.Upload) error) error {
 	var l loan
 	defer l.end()
@@ -141,6 +144,8 @@ type guardedReader struct {
 // maxRead limits the buffer of a reader.
 const maxRead = 1 << 20
 
+// Read reads through the guard into r.buffer, and then copies the bytes to p. Once the share has been silent, all reads
+// fail, because the abandoned read may still use the file and the buffer.
 func (r *guardedReader) Read(p []byte) (int, error) {
 	if r.silent != nil {
 		return 0, r.silent
@@ -159,6 +164,7 @@ func (r *guardedReader) Read(p []byte) (int, error) {
 	return copy(p, r.buffer[:n]), err
 }
 
+// Close closes the file through the guard. If the share is silent, the file is closed in the background.
 func (r *guardedReader) Close() error {
 	closeFile := sync.OnceValue(r.file.Close)
 	err := r.guard.Do(r.ctx, closeFile)
@@ -199,8 +205,8 @@ func lendFunc[T any](l *loan, fn func(T) error) func(T) error {
 	}
 }
 
-// guardedWrite returns the results of fn, which reads body. After guardedWrite has returned, fn cannot read body any
-// more.
+// guardedWrite is like [Guarded], for a function fn that reads body. If the guard abandons fn, its further reads fail,
+// so the caller may use body again.
 func guardedWrite[T any](ctx context.Context, g *Guard, body io.Reader, fn func(io.Reader) (T, error)) (T, error) {
 	if !g.active() {
 		return fn(body)

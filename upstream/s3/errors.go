@@ -36,7 +36,8 @@ func answerOf(err error) minio.ErrorResponse {
 	return answer
 }
 
-// noEffect reports whether the service has certainly not carried out the request.
+// noEffect reports whether the service has certainly not carried out a failed request: no connection was made, or the
+// service has asked the client to slow down.
 func noEffect(err error) bool {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "dial" {

@@ -14,6 +14,7 @@ import (
 	"coffer/upstream"
 )
 
+// Get implements [upstream.Backend]. It resumes a broken download.
 func (s *Backend) Get(ctx context.Context, name string, off, n int64) (_ io.ReadCloser, _ upstream.Info, err error) {
 	defer upstream.Describe(&err, "getting %q", name)
 
@@ -31,7 +32,9 @@ func (s *Backend) Get(ctx context.Context, name string, off, n int64) (_ io.Read
 	})
 }
 
-// getEmpty is like get, for a range without bytes. S3 cannot express such a range.
+// getEmpty answers a Get whose range has no bytes, which S3 cannot express. It only asks for the description of the
+// object. If the range turns out to have bytes, the service has wrongly refused it, and the error is
+// [upstream.ErrDamaged].
 func (s *Backend) getEmpty(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	info, err := s.stat(ctx, name)
 	if err != nil {

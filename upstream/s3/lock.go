@@ -65,8 +65,8 @@ func (s *Backend) Extend(ctx context.Context, name string, written time.Time) (_
 	return true, nil
 }
 
-// removableVersion returns the version to delete. It returns "" if the object is locked. Then a deletion only hides the
-// object.
+// removableVersion returns the id of the current version of an object, which a deletion must name to free its space. It
+// returns "" if the object is locked. A deletion without a version only hides the object.
 func (s *Backend) removableVersion(ctx context.Context, key string) (version string, err error) {
 	var found minio.ObjectInfo
 	err = s.do(ctx, func() error {

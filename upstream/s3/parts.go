@@ -40,6 +40,7 @@ func (s *Backend) StartMultipart(ctx context.Context, name string, o upstream.Pu
 	return id, nil
 }
 
+// PutPart implements [upstream.ObjectBackend]. It repeats a failed request only if body can seek.
 func (s *Backend) PutPart(
 	ctx context.Context, name, id string, number int, body io.Reader, size int64,
 ) (_ string, err error) {
@@ -137,8 +138,8 @@ func (s *Backend) complete(
 	return info, nil
 }
 
-// findJoined describes the object at name. ok means that it certainly consists of parts, and is not from another
-// upload.
+// findJoined describes the object at name. ok means that its ETag proves that it was joined from these parts, and is
+// not from another upload.
 func (s *Backend) findJoined(ctx context.Context, name string, parts []upstream.Part) (_ upstream.Info, ok bool) {
 	want := joinedETag(parts)
 	if want == "" {

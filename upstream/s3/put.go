@@ -144,8 +144,8 @@ func (s *Backend) writeOptions(name string, o upstream.PutOptions) minio.PutObje
 	return opts
 }
 
-// metaHeaders returns complete header names, because the library would treat a key such as "expires"
-// as a standard header.
+// metaHeaders returns meta with the prefix "x-amz-meta-" before each key. The library would add the prefix itself, but
+// not to a key such as "expires", which it treats as a standard header.
 func metaHeaders(meta map[string]string) map[string]string {
 	headers := make(map[string]string, len(meta)+1)
 	for k, v := range meta {
@@ -174,6 +174,7 @@ type source struct {
 	rewind func() error // nil if the body can be read only once
 }
 
+// newSource returns the source of a body of size bytes. If size is 0, it checks at once that the body is empty.
 func newSource(body io.Reader, size int64) (*source, error) {
 	// The library does not read an empty body, so it would not notice one that is longer.
 	if size == 0 {
@@ -236,6 +237,7 @@ type sentBody struct {
 	err     error // of the caller's reader
 }
 
+// Read reads from the caller's reader and records its error. After stop, it fails without touching this reader.
 func (b *sentBody) Read(p []byte) (int, error) {
 	b.reading.Lock()
 	defer b.reading.Unlock()

@@ -86,6 +86,7 @@ var regionInHost = regexp.MustCompile(`(?:^|\.)s3\.([a-z0-9]+-[a-z0-9-]+)\.[^.]+
 // Otherwise, the library would send no other request.
 type regionFallback struct{ http.RoundTripper }
 
+// RoundTrip sends req. It changes only a refusal of the question for the region, which it replaces with a guess.
 func (l regionFallback) RoundTrip(req *http.Request) (*http.Response, error) {
 	resp, err := l.RoundTripper.RoundTrip(req)
 	refusals := []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotImplemented}

@@ -24,9 +24,9 @@ func (s *Backend) sendsUnsignedChunks() bool {
 	return s.core.EndpointURL().Scheme == "http" && s.echoesCRC.Load() && !refused
 }
 
-// checkUnsignedChunks returns the error of an upload in unsigned chunks. If the service may not understand them, the
-// error is [upstream.ErrUnavailable], and all later streams are signed. A service that refuses a long body may also
-// close the connection before its response arrives.
+// checkUnsignedChunks examines the result of an upload in unsigned chunks. The service may not understand them if it
+// has refused the request, closed the connection, or not confirmed the checksum. Then all later streams are signed, and
+// the error is [upstream.ErrUnavailable], so that the caller may try again. Otherwise, it returns err.
 func (s *Backend) checkUnsignedChunks(ctx context.Context, done minio.UploadInfo, err error) error {
 	// These two failures say nothing about the service.
 	_, bodyFailed := errors.AsType[*bodyError](err)

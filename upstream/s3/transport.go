@@ -125,7 +125,8 @@ func (t *transport) timeoutFor(req *http.Request) time.Duration {
 	return t.timeout
 }
 
-// prepareBody limits and counts the body of req. Each read of the body restarts timer.
+// prepareBody limits the bandwidth of the body of req, and counts its bytes. Each read of the body restarts timer. For
+// a conditional write, it also makes the client wait for "100 Continue" before it sends the body.
 func (t *transport) prepareBody(req *http.Request, timer *time.Timer, timeout time.Duration) {
 	limited := t.limits.Upload(req.Context(), req.Body)
 	sent := t.bytes("sent")
@@ -168,6 +169,8 @@ type answer struct {
 	waited time.Duration // since the last progress
 }
 
+// Read reads the body of the response. It cancels the request if the body arrives too slowly, and fails if the body is
+// too long. Only the time within Read counts, so a slow caller causes no timeout.
 func (a *answer) Read(p []byte) (int, error) {
 	if a.room < 0 {
 		return 0, fmt.Errorf("storage answers with more than %d bytes: %w", maxAnswer, upstream.ErrDamaged)

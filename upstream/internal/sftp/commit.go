@@ -78,10 +78,11 @@ func (b *Backend) moveIn(ctx context.Context, s *session, temp, dst string, repl
 	return err
 }
 
-// removeEmptyFolders removes the folders of a deleted object of the S3 endpoint, as far as they are empty. Programs use
-// a new folder for each upload or each day, and each folder costs a request in a listing.
+// removeEmptyFolders removes the empty parent folders of a deleted object of the S3 endpoint. Programs use a new folder
+// for each upload or each day, and each folder costs a request in a listing.
 //
-// A cloud drive keeps its folders. It deletes a folder with all content, and its listing may lack new files.
+// On a cloud drive, it does nothing. A drive deletes a folder with all its content, and a folder that looks empty there
+// may contain new files.
 func (b *Backend) removeEmptyFolders(ctx context.Context, s *session, name string) {
 	if b.config.Drive || strings.HasPrefix(name, repositories) {
 		return

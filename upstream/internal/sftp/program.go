@@ -67,8 +67,8 @@ func SSH(user, address string, limits *limit.Limits) Connect {
 	}
 }
 
-// refusedLogin returns an error if ssh said that a login failed for a reason that only the user can remove. login are
-// the arguments that the user would give to ssh.
+// refusedLogin returns an error with a hint if stderr, the output of ssh, shows a failed login that only the user can
+// fix. Otherwise, it returns nil. login contains the arguments of ssh for the command in the hint.
 func refusedLogin(stderr, login string) error {
 	switch {
 	case strings.Contains(stderr, "IDENTIFICATION HAS CHANGED"):
@@ -191,7 +191,8 @@ func (t *tail) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// lastWords returns the last words as one line. It drops control characters, because a server can choose the text.
+// lastWords returns the last 500 bytes as one line. It replaces control characters with spaces, because a server can
+// choose the text.
 func (t tail) lastWords() string {
 	words := strings.FieldsFunc(string(t[max(0, len(t)-500):]), func(r rune) bool { return !unicode.IsPrint(r) })
 	return strings.Join(words, " ")

@@ -17,8 +17,8 @@ const (
 	partAge     = 7 * 24 * time.Hour // age at which a temporary file counts as abandoned
 )
 
-// tidy creates the reserve file if it does not exist, and removes abandoned files. The reserve contains random bytes,
-// because a file system may compress zeros.
+// tidy removes abandoned files, and creates the reserve if it is missing. The reserve is a file that keeps space free
+// for [Backend.putReserved]. It contains random bytes, because a file system may compress zeros.
 func (b *Backend) tidy(ctx context.Context, s *session) error {
 	if err := b.sweep(ctx, s); err != nil {
 		return err
@@ -36,8 +36,8 @@ func (b *Backend) tidy(ctx context.Context, s *session) error {
 	})
 }
 
-// sweepDaily calls sweep, unless it has done so in the last day. The S3 endpoint needs this, because a kill can leave
-// a file of any size behind, and because its writes never call tidy.
+// sweepDaily calls sweep at most once a day. It is for the writes of the S3 endpoint, which never call tidy. A killed
+// endpoint can leave a temporary file of any size behind.
 func (b *Backend) sweepDaily(ctx context.Context, s *session) {
 	now := time.Now()
 	last := b.swept.Load()

@@ -76,7 +76,8 @@ func (s *session) ended() bool {
 	}
 }
 
-// newSession begins to speak SFTP on conn. With ordered, it sends the bytes of each file in order.
+// newSession begins to speak SFTP on conn, and fails if the server does not answer within helloTime. With ordered, the
+// session sends the bytes of each file in order, which rclone needs.
 func newSession(ctx context.Context, conn io.ReadWriteCloser, ordered bool) (*session, error) {
 	ctx, cancel := context.WithTimeout(ctx, helloTime)
 	defer cancel()
@@ -122,6 +123,9 @@ func (b *Backend) Close() error {
 
 // ask calls fn, which waits for the server. If ctx is done first, ask returns, and fn continues in the background. So
 // fn must not use memory of the caller.
+//
+// If fn takes longer than answerTime, or fails without an answer of the server, ask closes the session. The error is
+// then [upstream.ErrUnavailable].
 func ask[T any](ctx context.Context, s *session, fn func() (T, error)) (value T, err error) {
 	if err := ctx.Err(); err != nil {
 		return value, err
@@ -247,7 +251,8 @@ func (f *file) flush() error {
 	return nil
 }
 
-// adaptPiece sets the size of the next pieces, after a write of size bytes. A short write says nothing about the speed.
+// adaptPiece sets the size of the next pieces so that each takes about pieceTime, at the speed of the last write. It
+// ignores a short write, which says nothing about the speed.
 func (s *session) adaptPiece(size int64, took time.Duration) {
 	if size < minPiece {
 		return
@@ -258,7 +263,8 @@ func (s *session) adaptPiece(size int64, took time.Duration) {
 	s.piece.Store(min(max(sentInPieceTime, minPiece), maxPiece))
 }
 
-// finish makes the file durable and verifies its length.
+// finish sends the rest of the file, closes it, and verifies its length. If the server supports fsync, it also makes
+// the file durable.
 func (f *file) finish() error {
 	if err := f.flush(); err != nil {
 		return err

@@ -252,7 +252,7 @@ func (b *Backend) checkConditions(ctx context.Context, s *session, name string, 
 }
 
 // putReserved is like put. If the disk is full, it removes the reserve, a file that keeps space free, and tries again.
-// After a success, it creates the reserve if it is missing.
+// After a success, it removes abandoned files, and creates the reserve if it is missing.
 func (b *Backend) putReserved(
 	ctx context.Context, s *session, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
@@ -373,6 +373,8 @@ func (b *Backend) makeDir(ctx context.Context, s *session, dir string) error {
 	return s.mkdir(ctx, b.path(dir))
 }
 
+// Get implements [upstream.Backend]. It resumes a broken download. It also reads an object of a repository whose tail
+// is damaged; see [layout.Salvageable].
 func (b *Backend) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
 	r, info, err := b.config.Retry.Get(ctx, off, n, func(off, n int64) (io.ReadCloser, upstream.Info, error) {
 		s, err := b.connect(ctx)
@@ -416,8 +418,9 @@ func (b *Backend) describe(ctx context.Context, s *session, name string) (upstre
 	return info, f.Close()
 }
 
-// confirmFailure calls fn. If a cloud drive refuses the request or returns a damaged file, confirmFailure calls fn
-// again after rclone's listing has expired. Another process may have deleted or replaced the file since this listing.
+// confirmFailure calls fn. On a cloud drive, a refusal or a damaged file may only mean that rclone's cached listing is
+// out of date: another process may have deleted or replaced the file. So confirmFailure then waits until the listing
+// has expired, and calls fn once more.
 func (b *Backend) confirmFailure(ctx context.Context, fn func() error) error {
 	err := fn()
 	if !b.config.Drive || !isServerAnswer(err) || errors.Is(err, fs.ErrNotExist) {
@@ -445,6 +448,8 @@ func (b *Backend) open(ctx context.Context, s *session, name string) (f *reader,
 	return f, info, err
 }
 
+// openOnce opens the file of an object, and lets how describe it. A missing file is [upstream.ErrNotExist] only if the
+// disk is mounted.
 func (b *Backend) openOnce(
 	ctx context.Context, s *session, name string, how layout.Describer,
 ) (*reader, upstream.Info, error) {
@@ -472,6 +477,7 @@ func (b *Backend) Locker() upstream.Locker { return nil }
 // listers is the number of folders that List reads at once.
 const listers = 8
 
+// List implements [upstream.Backend]. After a failed connection, it continues after the last name that fn has received.
 func (b *Backend) List(ctx context.Context, prefix, after string, fn func(upstream.Info) error) error {
 	var fnErr error
 	err := b.do(ctx, "listing", prefix, func(s *session) error {

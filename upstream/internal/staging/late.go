@@ -29,6 +29,7 @@ type lateBackend struct {
 	swept atomic.Int64 // when old files were last removed, in Unix seconds
 }
 
+// Put stores an object, and records the write, so that a denial of the object is not believed for a while.
 func (b *lateBackend) Put(
 	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
 ) (upstream.Info, error) {
@@ -72,7 +73,8 @@ func (b *lateBackend) Delete(ctx context.Context, name string) error {
 	return b.Backend.Delete(ctx, name)
 }
 
-// doubtAbsence returns err, unless it claims that a recently written object does not exist.
+// doubtAbsence replaces [upstream.ErrNotExist] with [upstream.ErrHidden] if the object was written recently. It returns
+// any other err unchanged.
 func (b *lateBackend) doubtAbsence(name string, err error) error {
 	if errors.Is(err, upstream.ErrNotExist) && b.isRecent(name) {
 		return fmt.Errorf("the cloud drive has accepted %q, but %w", name, upstream.ErrHidden)
