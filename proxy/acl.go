@@ -42,7 +42,8 @@ func (p *Endpoint) putACL(w http.ResponseWriter, rq *request) error {
 	return checkObjectExists(w.Header(), rq)
 }
 
-// checkObjectExists returns an error if the request names an object that does not exist.
+// checkObjectExists returns an error if the request names an object that does not exist. For a request that names only
+// a bucket, it returns nil.
 func checkObjectExists(h http.Header, rq *request) error {
 	if rq.key == "" {
 		return nil

@@ -198,7 +198,8 @@ func (b *body) Digests() objects.Digests {
 	return d
 }
 
-// peek reads the first readAhead bytes. If the body ends there, its size is known.
+// peek reads ahead in a body of unknown size, and keeps the bytes for later reads. If the body has at most readAhead
+// bytes, it sets b.size.
 func (b *body) peek() error {
 	// One more byte shows whether a body of exactly readAhead bytes ends there.
 	ahead := make([]byte, readAhead+1)
@@ -266,7 +267,9 @@ func (b *body) hashes() io.Writer {
 	return io.MultiWriter(all...)
 }
 
-// copyHashing copies src to w, and at the same time to hashes.
+// copyHashing copies src to w. A second goroutine writes the same bytes to hashes. The buffers go round: from the
+// channel free to this goroutine, which fills them, and through the channel hashing back to free. All bytes are hashed
+// when copyHashing returns.
 func copyHashing(w io.Writer, src io.Reader, hashes io.Writer) error {
 	// Each channel has room for all buffers, so a send never blocks.
 	free := make(chan []byte, pipeBuffers)

@@ -13,7 +13,8 @@ import (
 
 const defaultRegion = "us-east-1"
 
-// listBuckets returns all buckets in one page.
+// listBuckets returns the buckets that the access key may use, and that have the requested prefix. It sends them all in
+// one page.
 func (p *Endpoint) listBuckets(w http.ResponseWriter, rq *request) error {
 	out := s3.BucketList{Owner: rq.accessKey.owner(), Prefix: rq.query.Get("prefix")}
 	err := rq.store.Buckets(func(name string, b *index.Bucket) bool {
@@ -66,8 +67,9 @@ func (p *Endpoint) createBucket(w http.ResponseWriter, rq *request) error {
 	return nil
 }
 
-// checkSameTags returns [objects.ErrBucketExists] if a client that creates a bucket again asks for other tags, because
-// such a request changes nothing.
+// checkSameTags is for a client that creates an existing bucket again. It returns [objects.ErrBucketExists] if the
+// client asks for other tags than the bucket has. A success would be wrong, because the request does not change the
+// tags.
 func checkSameTags(rq *request, tags string) error {
 	existing, err := rq.store.Bucket(rq.bucket)
 	if err != nil {

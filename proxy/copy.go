@@ -47,7 +47,9 @@ func findSourceAt(rq *request, path, id string) (*objects.Version, error) {
 	return findVersion(make(http.Header), rq, bucket, key, id)
 }
 
-// copyObject answers CopyObject. It lets the backend copy the encrypted object if possible; see copyVersion.
+// copyObject answers CopyObject. It lets the backend copy the encrypted object if possible; see copyVersion. readSource
+// finds the source, and does so again if the source is replaced meanwhile. Within each attempt, keepAlive keeps the
+// client waiting while the copy runs.
 func (p *Endpoint) copyObject(w http.ResponseWriter, rq *request) error {
 	write, err := newWrite(rq)
 	if err != nil {
@@ -137,8 +139,9 @@ func copyByEncrypting(
 	return rq.store.Put(rq.Context(), write, copiedBody(content, src.Object.Size, algorithm))
 }
 
-// copyAttributes sets the attributes of write, a copy of src. current contains the current attributes of src. asked
-// contains the attributes in the request.
+// copyAttributes sets the metadata, headers and tags of write, a copy of src. The directives of the request choose
+// between current, the present attributes of src, and asked, the attributes in the request. It refuses to copy an
+// object to itself without a change.
 func copyAttributes(write, asked *objects.Write, rq *request, src *objects.Version, current *index.Object) error {
 	switch rq.Header.Get("X-Amz-Metadata-Directive") {
 	case "", "COPY":
@@ -176,7 +179,8 @@ func copyAttributes(write, asked *objects.Write, rq *request, src *objects.Versi
 	return nil
 }
 
-// asksForChange reports whether a copy has a header that counts as a change, even if it repeats the current value.
+// asksForChange reports whether a copy has a header with which S3 allows copying an object to itself. The header counts
+// even if it repeats the current value.
 func asksForChange(h http.Header) bool {
 	return h.Get("X-Amz-Metadata-Directive") == "REPLACE" ||
 		h.Get("X-Amz-Server-Side-Encryption") != "" ||
@@ -194,7 +198,8 @@ func requestedAlgorithm(h http.Header) (s3.Algorithm, error) {
 	return a, nil
 }
 
-// openSource opens content that will be encrypted again.
+// openSource opens a range of v, the source of a copy that encrypts the content again. It refuses a range that is
+// larger than one PUT may be.
 func openSource(rq *request, v *objects.Version, span s3.Span) (io.ReadCloser, error) {
 	if span.N > maxObjectPut {
 		return nil, s3.ErrInvalidRequest.WithMessage(

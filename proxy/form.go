@@ -113,7 +113,8 @@ func (p *Endpoint) readForm(rq *request) (*form, error) {
 	}
 }
 
-// check completes the fields, and checks them against the policy.
+// check parses the policy of the form, and checks the fields against it. Before that, it inserts the name of the file,
+// validates the key, and sets the field "bucket" to the bucket in the address.
 func (f *form) check(bucket string) (err error) {
 	f.policy, err = s3.ParsePolicy(f.fields["policy"])
 	if err != nil {
@@ -188,7 +189,8 @@ func (f *form) headers() (http.Header, error) {
 	return h, nil
 }
 
-// Read returns io.EOF only if the policy allows the size of the file, and the rest of the form is well-formed.
+// Read returns the content of the file. It returns io.EOF only if the policy allows the size of the file, and the rest
+// of the form is well-formed.
 func (f *form) Read(b []byte) (int, error) {
 	if f.err != nil {
 		return 0, f.err

@@ -61,8 +61,9 @@ func describeVersion(h http.Header, v *objects.Version) {
 	}
 }
 
-// readWithRefresh calls find, and then read with the version that find returned. If the target has a newer object than
-// the index, it repeats both calls, unless the response has begun.
+// readWithRefresh calls find, and then read with the version that find returned. If the read fails because this version
+// was replaced or deleted meanwhile, it repeats both calls, unless the response has begun. It tries at most three
+// times. A version that turns out to be missing or damaged is marked as lost; see [objects.Store.Refresh].
 func readWithRefresh(rq *request, find func() (*objects.Version, error), read func(*objects.Version) error) error {
 	const maxTries = 3
 	for try := 1; ; try++ {
@@ -148,7 +149,7 @@ const (
 	sendBuffer   = 512 << 10
 )
 
-// copyContent is like io.Copy, for content of a known size.
+// copyContent is like io.Copy. If size is above longResponse, it collects the content into larger writes.
 func copyContent(w io.Writer, content io.Reader, size int64) (int64, error) {
 	if size <= longResponse {
 		return io.Copy(w, content)
@@ -162,7 +163,8 @@ func copyContent(w io.Writer, content io.Reader, size int64) (int64, error) {
 	return n, buffered.Flush()
 }
 
-// describeSpan sends the header of a response.
+// describeSpan sends the status and the headers of the response for a range of v: 200 for the whole object, and 206 for
+// a range or a part.
 func describeSpan(w http.ResponseWriter, rq *request, v *objects.Version, span s3.Span) {
 	h := w.Header()
 	describeObject(h, rq, v)
@@ -250,7 +252,8 @@ func (d *lazyHeaderWriter) sendHeaderOnce() {
 	}
 }
 
-// Write adds context.Canceled to its errors, because they mean that the client hung up.
+// Write sends the header if necessary, and then b. It adds context.Canceled to its errors, because they mean that the
+// client hung up.
 func (d *lazyHeaderWriter) Write(b []byte) (int, error) {
 	d.sendHeaderOnce()
 	n, err := d.response.Write(b)

@@ -34,8 +34,9 @@ func bucketInHost(host, domain string) string {
 	return ""
 }
 
-// checkHost refuses a request whose host name is unknown, and begins with the name of an existing bucket. The client
-// may mean that bucket. Then the path is only the key, and the endpoint would use another object or operation.
+// checkHost refuses a request to an unknown host name that begins with the name of an existing bucket, such as
+// photos.example.com. The client may mean that bucket, and send only the key in the path. The endpoint would take the
+// beginning of this key for the bucket, and act on another object.
 func (p *Endpoint) checkHost(rq *request) error {
 	host := rq.hostname()
 	own := host == p.config.Domain || strings.EqualFold(host, p.config.Host)

@@ -33,7 +33,8 @@ func newAdmission(slots int) *admission {
 	return &admission{free: slots, running: make(map[string]int), slotFreed: make(chan struct{})}
 }
 
-// enter waits for a free slot. client is the id of the access key.
+// enter waits for a free slot. client is the id of the access key. The caller calls leave when its request has ended.
+// After maxWait, the error is [s3.ErrSlowDown].
 func (a *admission) enter(ctx context.Context, client string) (leave func(), err error) {
 	timer := time.NewTimer(maxWait)
 	defer timer.Stop()
@@ -89,6 +90,7 @@ type clientBody struct {
 	ended bool // all bytes are read
 }
 
+// Read records the end of the body, and converts each failure to an S3 error that blames the client.
 func (c *clientBody) Read(b []byte) (int, error) {
 	n, err := c.ReadCloser.Read(b)
 	switch {

@@ -46,7 +46,8 @@ func readListing(q url.Values, limit, marker string) (listing, error) {
 	return listing{Query: query, encoding: encoding, encode: encode}, nil
 }
 
-// marker returns the marker of the page that follows name. It is a token if XML cannot contain the name.
+// marker returns the marker of the page that follows name. This is usually name in the requested encoding. Without an
+// encoding, a name that XML cannot contain becomes a token, which [readListing] also accepts.
 func (l *listing) marker(name string) string {
 	unfitForXML := func(c rune) bool { return c < ' ' || c == 0xfffe || c == 0xffff }
 	if l.encoding == "" && strings.ContainsFunc(name, unfitForXML) {
@@ -55,7 +56,7 @@ func (l *listing) marker(name string) string {
 	return l.encode(name)
 }
 
-// result returns what all responses have in common.
+// result returns the fields that the responses of all list operations share, including the common prefixes of page.
 func (l *listing) result(page index.Page) s3.Listing {
 	out := s3.Listing{
 		Prefix:       l.encode(l.Prefix),
@@ -158,6 +159,7 @@ func (p *Endpoint) listObjectsV2(w http.ResponseWriter, rq *request) error {
 	return writeXML(w, http.StatusOK, result)
 }
 
+// newObjectList returns a page as the response of either version of ListObjects. The caller adds the markers or tokens.
 func newObjectList(rq *request, l listing, page index.Page, withOwner bool) s3.ObjectList {
 	result := s3.ObjectList{Listing: l.result(page), Name: rq.bucket, MaxKeys: l.Max}
 	for _, e := range page.Entries {
@@ -189,6 +191,7 @@ func storageClass(headers map[string]string) string {
 	return "STANDARD"
 }
 
+// listVersions answers ListObjectVersions.
 func (p *Endpoint) listVersions(w http.ResponseWriter, rq *request) error {
 	l, err := readListing(rq.query, "max-keys", "key-marker")
 	if err != nil {

@@ -49,7 +49,9 @@ func (p *Endpoint) uploadPart(w http.ResponseWriter, rq *request) error {
 	return nil
 }
 
-// choosePartChecksum makes b compute the checksum that the upload needs.
+// choosePartChecksum makes b, the body of a part, compute its checksum with the algorithm of the upload u. The checksum
+// of the object is later combined from those of its parts. It fails if the client has chosen different algorithms for
+// the upload and for this part.
 func (b *body) choosePartChecksum(u *index.Upload) error {
 	needed := uploadAlgorithm(u)
 	switch {
@@ -156,8 +158,9 @@ func chooseParts(
 	return choice, err
 }
 
-// checkPartSum compares the checksum that the client sends with the stored part. If the upload has no algorithm, the
-// checksum was verified when the part arrived.
+// checkPartSum compares the checksum of a part in the client's list with the stored part. An upload with a composite
+// checksum must list one for each part. If the upload has no algorithm, there is nothing to compare: the checksum was
+// verified when the part arrived.
 func checkPartSum(u *index.Upload, part index.Part, wanted s3.CompletedPart) error {
 	if u.Algorithm == "" {
 		return nil

@@ -49,14 +49,15 @@ type answer struct {
 	keptAlive atomic.Bool // keepAlive has begun the response: the rest is XML without a declaration
 }
 
-// demandWholeBody precedes each response that reports success. It panics if bytes of the request's body are unread. The
-// panic closes the connection, so no mistake in a handler can confirm data that was dropped.
+// demandWholeBody panics if bytes of the request's body are unread. It is called before each response that reports
+// success. The panic closes the connection, so no mistake in a handler can confirm data that was dropped.
 func (a *answer) demandWholeBody() {
 	if !a.body.ended {
 		panic("endpoint: internal error: success although the body of the request is unread")
 	}
 }
 
+// WriteHeader sends the status, and records the first one. A success needs the whole body; see demandWholeBody.
 func (a *answer) WriteHeader(status int) {
 	if status < http.StatusBadRequest {
 		a.demandWholeBody()

@@ -87,8 +87,9 @@ func (a *answer) sendSpacesUntil(stop <-chan struct{}, every time.Duration) {
 	}
 }
 
-// sendError tells the client what failed. If a part of the response is already sent, the connection must be closed
-// instead, so that the client does not take the part for a complete response.
+// sendError sends err to the client as an S3 error, and returns this error. If the response has begun, or the client is
+// gone, it sends nothing, and makes ServeHTTP close the connection. So the client does not take a part of a response
+// for the whole.
 func (p *Endpoint) sendError(a *answer, rq *request, err error) *s3.Error {
 	failure := errorResponse(err)
 	corrupt := failure.Code == s3.ErrCorrupt.Code

@@ -41,7 +41,8 @@ func (p *Endpoint) deleteTagging(w http.ResponseWriter, rq *request) error {
 // setTags replaces the tags of the version that a request names.
 //
 // This copies the object, which may take longer than the client waits. keepAlive cannot help, because clients do not
-// look for an error in the body of this response. So the copy continues without the client, whose next try finds it.
+// look for an error in the body of this response. So there are two phases. Until the key is locked, a client that hangs
+// up cancels the change. Afterwards, the copy continues without the client, whose next try finds the new tags.
 func (p *Endpoint) setTags(h http.Header, rq *request, tags string) error {
 	findObject := func() (*objects.Version, error) { return find(h, rq) }
 	return readWithRefresh(rq, findObject, func(v *objects.Version) error {

@@ -54,7 +54,8 @@ func (p *Endpoint) Check(ctx context.Context, read objects.Selection, giveUp boo
 	return damage, err
 }
 
-// Damage returns the damage that is known, without waiting. There is none while the store is not open.
+// Damage returns the damage that earlier checks and reads have found. It does not wait, so the result is empty while
+// the store is not open, or is being closed.
 func (p *Endpoint) Damage() Damage {
 	if !p.storeInUse.TryRLock() {
 		return Damage{}

@@ -29,7 +29,8 @@ type Selection func(number uint32) bool
 // All is the Selection of all versions.
 func All(uint32) bool { return true }
 
-// has reports whether the file with a name is selected.
+// has reports whether s selects the file with this name. The number of a file is the beginning of the SHA-256 of its
+// name.
 func (s Selection) has(name string) bool {
 	if s == nil {
 		return false
@@ -218,8 +219,8 @@ func (c *comparison) classify(ctx context.Context, info upstream.Info) (at locat
 	return at, f, true, nil
 }
 
-// reconcileUnlisted asks for each version that the listing lacks, because a backend may list late. On its way through
-// the index, it also sums up the sizes, and notes which buckets have versions.
+// reconcileUnlisted asks the backend for each version that the listing has not shown, because a backend may list late.
+// On its way through the index, it also sums up the sizes, and notes which buckets have versions.
 func (c *comparison) reconcileUnlisted(ctx context.Context) error {
 	return c.reconcileInParallel(ctx, c.how, func(reconcile func(location, []file) error) error {
 		return c.eachVersion(func(at location, o *index.Object) error {
@@ -325,7 +326,7 @@ func (s *Store) allForeign() []string {
 	return nil
 }
 
-// Size returns the number of versions that read selects, and the bytes of their files.
+// Size returns how many versions read selects, and the total size of their files in the backend.
 func (s *Store) Size(read Selection) (versions, bytes int64, err error) {
 	err = s.eachVersion(func(at location, o *index.Object) error {
 		if read.has(at.file(o.FileGeneration)) {
@@ -340,8 +341,8 @@ func (s *Store) Size(read Selection) (versions, bytes int64, err error) {
 // LastSize returns the bytes of the files of all versions, as the last comparison has found them.
 func (s *Store) LastSize() int64 { return s.lastSize.Load() }
 
-// GiveUp deletes all lost versions, and the foreign files of the last comparison. It writes a lost delete marker again,
-// or the deleted object would come back.
+// GiveUp accepts the damage: it deletes all lost versions, and the foreign files of the last comparison. A lost delete
+// marker is written again instead. Otherwise, the object that it hides would come back.
 func (s *Store) GiveUp(ctx context.Context) error {
 	lost, err := s.index.Lost(math.MaxInt)
 	if err != nil {

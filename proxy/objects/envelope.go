@@ -94,7 +94,8 @@ func footerRecord(at location, o *index.Object) seal.Record {
 	}
 }
 
-// source returns a Source that reads the stored object of o. It compares the metadata in each response with o.
+// source returns a Source that reads the file of o. It checks the envelope and the size in each response, so a read
+// fails if the backend returns another object.
 func (s *Store) source(at location, o *index.Object) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
 		body, info, err := s.backend.Get(ctx, at.file(o.FileGeneration), off, n)
@@ -123,7 +124,8 @@ type bufferedBody struct {
 	io.Closer
 }
 
-// checkStored returns ErrOther if the backend does not hold the object of o.
+// checkStored verifies that info describes the file of o. The error is ErrOther if the envelope or the size belongs to
+// another write.
 func (s *Store) checkStored(at location, o *index.Object, info upstream.Info) error {
 	e, err := s.openEnvelope(at, info)
 	if err != nil {

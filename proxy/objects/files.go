@@ -22,8 +22,8 @@ type file struct {
 	stamp      string // see [index.Object.Stamp]; "" outside of a comparison
 }
 
-// prependGenerations adds the generations of files to the front of generations, unless generations already contains
-// them.
+// prependGenerations returns the generations of files, followed by generations, and leaves out files whose generation
+// is already there. Callers delete files in this order, so the current file goes last.
 func prependGenerations(generations []uint64, files []file) []uint64 {
 	var others []uint64
 	for _, f := range files {
@@ -46,8 +46,9 @@ func (s *Store) listFiles(ctx context.Context, at location) ([]file, error) {
 	return files, err
 }
 
-// allFiles returns the generations of all files that a location may have. known is the generation in the index, or 0.
-// It comes last, so that an interrupted deletion does not uncover an older file.
+// allFiles returns the generations of all files that a location may have: strays, listed files, and the file in the
+// index. The parameter known is the generation of that file, or 0, and lost says whether its version is lost. This file
+// comes last, so that an interrupted deletion does not uncover an older file.
 func (s *Store) allFiles(ctx context.Context, at location, known uint64, lost bool) ([]uint64, error) {
 	var generations []uint64
 	if known != 0 {
@@ -84,8 +85,8 @@ func (s *Store) deleteFile(ctx context.Context, name string) error {
 }
 
 // reconcileStrays looks for the files that failed requests may have left. If the last failure of a location was before
-// the given time, it reconciles the strays of the location and forgets them. Of younger strays, it looks only for those
-// of deleted versions, because a new index would take such a file for the current one.
+// the given time, its requests have probably ended. Then it reconciles the strays of the location, and forgets them.
+// Younger strays are kept, but it already deletes those of deleted versions, because a new index would bring them back.
 //
 // It returns the last error, and stops early if the backend is unavailable.
 func (s *Store) reconcileStrays(ctx context.Context, before time.Time) error {
@@ -107,7 +108,8 @@ func (s *Store) reconcileStrays(ctx context.Context, before time.Time) error {
 	return lastErr
 }
 
-// finishStrays reconciles the strays of a location for the last time. The caller holds its lock.
+// finishStrays reconciles the strays of a location, and forgets them. After an error, it keeps them for another try.
+// The caller holds the lock of the location.
 func (s *Store) finishStrays(ctx context.Context, at location) error {
 	files := s.strays.take(at)
 	err := s.reconcile(ctx, at, files, reconcileOptions{})
@@ -117,7 +119,8 @@ func (s *Store) finishStrays(ctx context.Context, at location) error {
 	return err
 }
 
-// reconcileDeleted deletes those of the files that have arrived although their version was deleted afterwards.
+// reconcileDeleted deletes strays that have reached the backend late, after a client has deleted their version. It
+// ignores files that were written after the deletion.
 func (s *Store) reconcileDeleted(ctx context.Context, at location, files []file) error {
 	deletedUpTo, err := s.index.Deletion(at.Name())
 	if err != nil {
@@ -145,6 +148,7 @@ type straysOf struct {
 	lastFailure time.Time
 }
 
+// add records files of a location as strays, and the present time as its last failure.
 func (s *strays) add(at location, generations ...uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

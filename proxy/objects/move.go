@@ -107,7 +107,8 @@ func (s *Store) checkSound(ctx context.Context, read Selection) error {
 	return nil
 }
 
-// mirror deletes from dst what s lacks, and copies what dst lacks.
+// mirror gives dst the buckets and versions of s. It copies the settings of the buckets, deletes from dst what s lacks,
+// and then copies the versions concurrently. done contains the totals for progress.
 func (s *Store) mirror(ctx context.Context, dst *Store, done Progress, progress func(Progress)) error {
 	if err := s.copyBuckets(ctx, dst); err != nil {
 		return err
@@ -293,8 +294,9 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 	return err
 }
 
-// explainRead handles the error of a read of v. If the file is missing or damaged, v is lost from now on, and the error
-// is ErrUnsound. If v was deleted or replaced meanwhile, explainRead returns nil.
+// explainRead handles the error of a read of v, the source of a copy. If the file is missing or damaged, it marks v as
+// lost, and returns ErrUnsound. If v was deleted or replaced meanwhile, it returns nil, because v needs no copy any
+// more. Any other error is returned unchanged.
 func (s *Store) explainRead(ctx context.Context, v *Version, failed error) error {
 	if !s.missingOrDamaged(ctx, failed) {
 		return failed

@@ -101,8 +101,8 @@ func (s *Store) streamPart(ctx context.Context, in *incomingPart) error {
 	return s.keepPart(ctx, in)
 }
 
-// uploadEnded adds index.ErrNoUpload if the backend no longer knows the upload: it was completed,
-// aborted or too old.
+// uploadEnded adds index.ErrNoUpload to err if the backend no longer knows the upload: it was completed, aborted or too
+// old.
 func uploadEnded(err error) error {
 	if errors.Is(err, upstream.ErrNotExist) {
 		return fmt.Errorf("%w: %w", index.ErrNoUpload, err)
@@ -199,7 +199,8 @@ type Choice struct {
 // Chooser selects the parts of an object from all parts of its upload.
 type Chooser func(*index.Upload, []index.Part) (Choice, error)
 
-// UploadVersion returns the version that an upload creates, or has created.
+// UploadVersion returns the id of the version that an upload creates, or has created. It returns "" for the null
+// version, and if the upload cannot be found.
 func (s *Store) UploadVersion(bucket, key, id string) string {
 	if u, err := s.Upload(bucket, key, id); err == nil {
 		return u.Object.Version

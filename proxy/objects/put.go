@@ -64,7 +64,8 @@ type Write struct {
 // same if the write is repeated, because the client may already know it.
 func (w *Write) Version() string { return w.version }
 
-// Begin prepares a write. It fails if there is no such bucket.
+// Begin prepares the write w. If the bucket keeps versions, it chooses the id of the new version. It fails if there is
+// no such bucket.
 func (s *Store) Begin(ctx context.Context, w *Write) error {
 	// An unfinished removal of the bucket may have succeeded.
 	if err := s.resolveKey(ctx, w.Bucket, ""); err != nil {

@@ -68,8 +68,9 @@ func (s *Store) Parts(v *Version) ([]seal.Part, error) {
 	return s.index.Parts(v.at.bucket, v.at.key, v.Object)
 }
 
-// Refresh handles the error of a failed read of v. If another version has replaced v, in the index or in the backend,
-// Refresh returns true: find the version again and repeat the read. Otherwise, it marks a damaged version as lost.
+// Refresh handles failed, the error of a read of v. It acts only if the error says that the file is missing or damaged,
+// and otherwise returns the error unchanged. If v was replaced or deleted meanwhile, again is true: find the version
+// again and repeat the read. If v is still current, Refresh marks it as lost, and returns the error.
 func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bool, err error) {
 	// A copy into a part fails with ErrNoUpload if the backend has dropped the upload. This says nothing about v.
 	if !s.missingOrDamaged(ctx, failed) || errors.Is(failed, index.ErrNoUpload) {

@@ -178,7 +178,8 @@ func (s *Store) leaveForeign(name string, how reconcileOptions) {
 	}
 }
 
-// reconcileKnown checks the file of the version in the index. It marks the version as sound or lost, or drops it.
+// reconcileKnown checks the file of found.known, the version in the index. If an endpoint has deleted the file, it
+// drops the version. Otherwise, it records whether the version is sound or lost.
 func (s *Store) reconcileKnown(
 	ctx context.Context, at location, found *survey, files []file, how reconcileOptions,
 ) error {
@@ -239,8 +240,9 @@ func (s *Store) checkFile(ctx context.Context, at location, o *index.Object) err
 	return s.checkStored(at, o, info)
 }
 
-// deleteOutdated deletes files that were replaced or deleted. If the backend refuses this, they are foreign, so that
-// the objects can still be used.
+// deleteOutdated deletes the files of writes that were replaced or deleted. If the backend refuses a deletion, it
+// reports the file as foreign and continues, so that the objects can still be used. It fails only if the backend is
+// unavailable, the epoch has ended, or ctx is done.
 func (s *Store) deleteOutdated(ctx context.Context, at location, generations []uint64, how reconcileOptions) error {
 	for _, generation := range generations {
 		err := s.deleteFiles(ctx, at, []uint64{generation})
@@ -294,7 +296,8 @@ type bucketSurvey struct {
 	damaged []uint64      // other files, which do not open
 }
 
-// reconcileBucket is like reconcile, for the settings of a bucket. It leaves the repair to its caller.
+// reconcileBucket is like reconcile, for the settings of a bucket. It only reports lost settings and damaged files.
+// [comparison.mendBucket] repairs them.
 func (s *Store) reconcileBucket(
 	ctx context.Context, at location, files []file, how reconcileOptions,
 ) (bucketSurvey, error) {

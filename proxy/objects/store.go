@@ -159,7 +159,8 @@ func Open(ctx context.Context, c Config) (*Store, error) {
 	return s, nil
 }
 
-// takeOver completes an index that is new, or that lacks the writes of another endpoint.
+// takeOver completes an index that is new, or that lacks the writes of another endpoint, by comparing it with the
+// backend. If other endpoints may have written, it first records the time, for the check in [Store.CopyTo].
 func (s *Store) takeOver(ctx context.Context) error {
 	// In the first epoch, nobody else can have written anything.
 	if s.epoch.number > 1 {
@@ -248,7 +249,7 @@ func (s *Store) isDamage(ctx context.Context, err error) bool {
 	return errors.Is(err, seal.ErrCorrupt) || errors.Is(err, seal.ErrKey) || errors.Is(err, upstream.ErrDamaged)
 }
 
-// missingOrDamaged reports whether err means that a file does not exist, or is [Store.isDamage].
+// missingOrDamaged reports whether err means that a file does not exist or is damaged; see [Store.isDamage].
 func (s *Store) missingOrDamaged(ctx context.Context, err error) bool {
 	return s.isDamage(ctx, err) || errors.Is(err, upstream.ErrNotExist)
 }

@@ -28,6 +28,7 @@ func newUploadID(now time.Time, object seal.ObjectID) string {
 	return fmt.Sprintf("%016x", now.UnixNano()) + uploadEnding(object)
 }
 
+// uploadEnding returns how the id of the upload that creates an object ends; see newUploadID.
 func uploadEnding(object seal.ObjectID) string { return hex.EncodeToString(object[:8]) }
 
 // StartUpload starts a multipart upload. The algorithm and type of the object's checksum may be "".
@@ -153,15 +154,16 @@ func (s *Store) endUploads(ctx context.Context, match func(bucket string, u *ind
 	})
 }
 
-// expireUploads removes uploads that nobody completed.
+// expireUploads removes the unfinished uploads that are older than uploadAge.
 func (s *Store) expireUploads(ctx context.Context) error {
 	return s.endUploads(ctx, func(_ string, u *index.Upload) bool {
 		return time.Since(time.Unix(0, u.Started)) >= uploadAge
 	})
 }
 
-// sweepUploads removes uploads from the backend that the index no longer knows, because of a crash.
-// MinIO does not list them, but removes them itself after a day.
+// sweepUploads aborts the uploads in the backend that are older than sweepAge. expireUploads has ended the known ones
+// by then, so the index has lost these, for example in a crash. MinIO does not list them, but removes them itself after
+// a day.
 func (s *Store) sweepUploads(ctx context.Context) error {
 	return s.backend.ListMultipart(ctx, s.prefix(), func(u upstream.Upload) error {
 		if time.Since(u.Started) < sweepAge {

@@ -170,7 +170,8 @@ func (s *Store) write(
 	return c.Commit()
 }
 
-// resolveFailed tries to find out whether the backend has accepted a write that has just failed.
+// resolveFailed marks a write that has just failed as unresolved, and asks the backend whether it has arrived anyway.
+// It does so even if the client is gone, for at most resolveTimeout.
 func (s *Store) resolveFailed(ctx context.Context, at location, intent index.Intent) {
 	s.index.MarkUnresolved(at.name, intent)
 

@@ -55,7 +55,8 @@ func (c *Change) ReplaceObject(bucket, key string, old, o *Object, parts []seal.
 	}
 }
 
-// MarkObject stores the version o with other values for [Object.Lost] and [Object.Stamp].
+// MarkObject sets [Object.Lost] and [Object.Stamp] in o, and stores o. It also adds o to the list of lost versions, or
+// removes it from there.
 func (c *Change) MarkObject(bucket, key string, o *Object, lost bool, stamp string) {
 	name := Name{bucket, key, o.Version}
 	if lost {
@@ -112,8 +113,8 @@ func (c *Change) Resolve(name string) {
 // Commit makes the change durable. The change must not be used afterwards.
 func (c *Change) Commit() error { return c.finish(pebble.Sync) }
 
-// CommitLater writes the change without waiting for the disk. It is for facts that the backend tells again after a
-// crash.
+// CommitLater is like Commit, but does not wait for the disk. A crash may undo the change. So use it only for facts
+// that can be read from the backend again.
 func (c *Change) CommitLater() error { return c.finish(pebble.NoSync) }
 
 // finish commits the batch, and then forgets the intents that the change has resolved.
@@ -138,7 +139,8 @@ func (c *Change) finish(options *pebble.WriteOptions) error {
 	return nil
 }
 
-// Begin durably records that an object in the backend is about to change. name is its name there.
+// Begin durably records the intent in, before a write changes the backend. name is the name of the object there,
+// without a generation. [Change.Resolve] removes the record. If a crash comes first, the write counts as unresolved.
 func (ix *Index) Begin(name string, in Intent) error {
 	c := ix.Change()
 	c.set(intentKey(name), in)

@@ -116,7 +116,7 @@ func Open(dir string, keys *seal.Keys, epoch uint64) (ix *Index, complete bool, 
 }
 
 // prepare makes the open database ready for use in an epoch. It checks the head, derives the key of the rows, and loads
-// the intents and the last generation.
+// the intents and the last generation. An index from another epoch is marked as incomplete.
 func (ix *Index) prepare(keys *seal.Keys, epoch uint64) error {
 	if err := ix.readHead(keys.RepositoryID()); err != nil {
 		return err
@@ -273,7 +273,7 @@ func (ix *Index) load() error {
 	return err
 }
 
-// Seen makes Next return only higher generations than this one.
+// Seen records that a generation is in use, so that Next returns only higher ones. It changes only the memory.
 func (ix *Index) Seen(generation uint64) {
 	ix.mu.Lock()
 	defer ix.mu.Unlock()
@@ -354,6 +354,7 @@ func (ix *Index) openRow(key, value []byte, v any) error {
 	return nil
 }
 
+// decode decrypts the value of a row into v. The value begins with its nonce, and opens only under the row's key.
 func (ix *Index) decode(key, value []byte, v any) error {
 	nonceSize := ix.aead.NonceSize()
 	if len(value) < nonceSize {

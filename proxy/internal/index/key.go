@@ -72,8 +72,8 @@ func prefixKey(kind byte, bucket, prefix string) []byte {
 	return b
 }
 
-// afterKey is higher than the keys of all rows of one name. The nine bytes 0xff sort after each ending of a row key,
-// such as the eight bytes of a generation.
+// afterKey returns a row key that sorts after all rows of one name, and before the rows of the next name. Its nine
+// bytes 0xff sort after each ending of a row key, such as the eight bytes of a generation.
 func afterKey(kind byte, bucket, name string) []byte {
 	return append(nameKey(kind, bucket, name), bytes.Repeat([]byte{0xff}, 9)...)
 }
@@ -114,7 +114,8 @@ func parseBucketAndName(key []byte) (bucket, name string, err error) {
 	return bucket, name, err
 }
 
-// versionKey is the key of one version. Newer versions sort first.
+// versionKey returns the row key of one version. It inverts the bits of the generation, so that newer versions sort
+// first.
 func versionKey(kind byte, bucket, name string, generation uint64) []byte {
 	return binary.BigEndian.AppendUint64(nameKey(kind, bucket, name), ^generation)
 }

@@ -40,7 +40,7 @@ type Page struct {
 	Truncated bool     // there is a next page
 }
 
-// List returns a page of the current versions in a bucket.
+// List returns a page of the objects in a bucket: the newest version of each key, unless this is a delete marker.
 func (ix *Index) List(bucket string, q Query) (Page, error) {
 	// The first row of a key is its newest version.
 	previous := ""
@@ -91,7 +91,8 @@ func (ix *Index) Uploads(bucket string, q Query, id string) (Page, error) {
 	})
 }
 
-// firstRowKey is the first row that a query may return.
+// firstRowKey returns the row key at which the scan for a query begins: after q.After, or at q.Prefix for the first
+// page.
 func (ix *Index) firstRowKey(kind byte, bucket string, q Query) []byte {
 	switch {
 	case q.After == "":

@@ -161,7 +161,7 @@ func (ix *Index) Version(bucket, key, id string) (*Object, error) {
 	return ix.Find(bucket, key, func(o *Object) bool { return o.VersionID() == id })
 }
 
-// Deletion returns the generation that [Change.PutDeletion] has recorded, or 0.
+// Deletion returns the generation up to which all writes to a name are deleted, or 0. See [Change.PutDeletion].
 func (ix *Index) Deletion(n Name) (uint64, error) {
 	generation, err := get[uint64](ix, n.key(rowDeletion))
 	if generation == nil {
@@ -182,7 +182,8 @@ func (ix *Index) EachDeletion(fn func(Name) error) error {
 	})
 }
 
-// SetTakeover records when the index had to import what others have written.
+// SetTakeover records when the index last had to import the writes of another endpoint. For a while after this time, a
+// backend that lists late may still hide some of them.
 func (ix *Index) SetTakeover(when time.Time) error {
 	c := ix.Change()
 	c.set(takeoverKey, when.Unix())
@@ -198,7 +199,7 @@ func (ix *Index) Takeover() (time.Time, error) {
 	return time.Unix(*seconds, 0), err
 }
 
-// Lost returns the first versions that are lost, at most limit.
+// Lost returns at most limit lost versions, in the order of their buckets and keys.
 func (ix *Index) Lost(limit int) (lost []Name, err error) {
 	err = scan(ix, []byte{rowLost}, nil, func(_ []byte, n *Name) (bool, error) {
 		lost = append(lost, *n)
@@ -207,7 +208,8 @@ func (ix *Index) Lost(limit int) (lost []Name, err error) {
 	return lost, err
 }
 
-// Parts returns the table of parts that opens an object.
+// Parts returns the table of parts that package seal needs to open o. For an object that was not uploaded in parts, it
+// has one entry, which is made from o itself.
 func (ix *Index) Parts(bucket, key string, o *Object) ([]seal.Part, error) {
 	if o.PartCount == 0 {
 		return []seal.Part{{Size: o.Size, Salt: o.Salt}}, nil

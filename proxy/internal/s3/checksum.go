@@ -54,7 +54,8 @@ type Declared struct {
 	Chosen    bool // the client chose the algorithm
 }
 
-// DeclaredChecksum reads x-amz-checksum-*, x-amz-trailer and x-amz-sdk-checksum-algorithm.
+// DeclaredChecksum reads the checksum that a request declares in x-amz-checksum-*, x-amz-trailer and
+// x-amz-sdk-checksum-algorithm. If they name no algorithm, the result has [DefaultAlgorithm].
 func DeclaredChecksum(h http.Header) (Declared, error) {
 	d := Declared{Algorithm: DefaultAlgorithm}
 

@@ -130,7 +130,7 @@ func (p *Policy) Check(fields map[string]string, now time.Time) error {
 	return nil
 }
 
-// holds reports whether the field may have this value.
+// holds reports whether a field with this value meets the condition.
 func (c policyCondition) holds(value string) bool {
 	switch {
 	case c.operator == equals:

@@ -76,6 +76,8 @@ func NewChunkReader(r io.Reader, p Payload) *ChunkReader {
 // Trailer returns a line of the trailer by its lower case name, after io.EOF.
 func (c *ChunkReader) Trailer(name string) string { return c.trailer[name] }
 
+// Read returns content from the current chunk. It verifies the signature of a chunk after the last byte. After an
+// error, all later calls return this error.
 func (c *ChunkReader) Read(b []byte) (int, error) {
 	if c.err != nil {
 		return 0, c.err
@@ -133,7 +135,8 @@ func (c *ChunkReader) readChunkHeader() error {
 	return io.EOF
 }
 
-// verify verifies the signature of a chunk after its last byte.
+// verify checks the signature of the chunk that has just ended, and resets the hash for the next chunk. It does nothing
+// if the chunks are not signed.
 func (c *ChunkReader) verify() error {
 	if c.signer == nil {
 		return nil

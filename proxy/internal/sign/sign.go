@@ -117,7 +117,8 @@ func (v *Verifier) Verify(r *http.Request) (Signed, error) {
 // emptyCRC32 is the CRC32 of no bytes, in base64.
 const emptyCRC32 = "AAAAAA=="
 
-// queryHeaders returns the headers in the query of a presigned URL. It ignores headers with several values.
+// queryHeaders returns the x-amz-* parameters of a presigned URL as headers. It leaves out the parameters of the
+// signature, parameters with several values, and a CRC32 of an empty body.
 func queryHeaders(q url.Values) http.Header {
 	h := make(http.Header)
 	for name, values := range q {

@@ -236,7 +236,8 @@ func canonicalPaths(u *url.URL) []string {
 	return []string{canonical}
 }
 
-// canonicalQuery sorts the parameters by name and value, without the signature.
+// canonicalQuery returns the query in the form that a signature covers: sorted by name and value, and without
+// X-Amz-Signature.
 func canonicalQuery(u *url.URL) string {
 	// Query drops malformed parameters, but the endpoint refuses such a request.
 	q := u.Query()
@@ -247,7 +248,8 @@ func canonicalQuery(u *url.URL) string {
 	return strings.ReplaceAll(q.Encode(), "+", "%20")
 }
 
-// canonicalHeaders are the signed headers, each on a line of its own.
+// canonicalHeaders returns the signed headers in the form that a signature covers: "name:value,value" on a line each,
+// with single spaces in the values.
 func canonicalHeaders(r *http.Request, signed []string) string {
 	var b strings.Builder
 	for _, name := range signed {
