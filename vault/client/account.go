@@ -41,7 +41,8 @@ func (a *accountState) numbers() (n protocol.Numbers) {
 // number returns the number of one part, or 0 if there is none.
 func (a *accountState) number(kind protocol.Kind) uint64 { return a.Parts[kind].Number }
 
-// add keeps the parts and guesses that are new, and that the owner or the card has signed.
+// add keeps the parts that are newer and signed by the owner. Then it drops the guesses from before the present card
+// and reset. At last, it adds the new guesses that the card has signed, up to a total of ten.
 func (a *accountState) add(parts []protocol.Part, guesses []protocol.Guess) {
 	for _, part := range parts {
 		isNewer := part.Kind < protocol.Kinds && part.Number > a.number(part.Kind)
@@ -97,7 +98,8 @@ func (a *accountState) record() *protocol.Record {
 	return nil
 }
 
-// lacking returns the parts and guesses that a server in this state lacks.
+// lacking returns the parts and guesses that a server in this state lacks. It leaves out the guesses if the server has
+// counted ten already.
 func (a *accountState) lacking(state protocol.State) *protocol.Puts {
 	puts := &protocol.Puts{Owner: a.Owner}
 	for kind, part := range a.Parts {
@@ -229,7 +231,8 @@ func (s *session) pendingPuts() (outdated []server, requests map[protocol.Server
 	return outdated, requests
 }
 
-// updateHeldCard records the newest card as held, if enough servers say that they have it.
+// updateHeldCard sets HeldCard to the number of the newest card, if a majority of the servers say that they have it.
+// Only then is this card known to work.
 func (s *session) updateHeldCard() {
 	number := s.account.number(protocol.KindCard)
 	holders := 0
@@ -252,7 +255,8 @@ func (s *session) upToDate() []server {
 	})
 }
 
-// working returns the servers that say that they can return their part of the key.
+// working returns the servers that can take part in a recovery. They have a share in record, and say that they have
+// this record and their key for it.
 func (s *session) working(record *protocol.Record) []server {
 	return slices.DeleteFunc(s.servers(), func(o server) bool {
 		state := s.account.states[o.ID]

@@ -52,10 +52,12 @@ func (c *Client) JoinGroup(text string) error {
 	})
 }
 
-// admitted reports whether the servers should accept changes of the account.
+// admitted reports whether the servers should accept changes of the account: this client gets tickets from an app, or
+// the vault has admitted its owner key.
 func (s *session) admitted() bool { return s.Ticket != nil || s.Vault.Admits(s.account.Owner) }
 
-// ticket returns the ticket for the account, or nil if this client belongs to no app.
+// ticket returns the ticket for the account, or nil if this client belongs to no app. It asks the app's server once,
+// and remembers the result, even if it is an error.
 func (s *session) ticket(ctx context.Context) ([]byte, error) {
 	account := s.account
 	askedBefore := account.ticket != nil || account.ticketErr != nil
@@ -106,8 +108,8 @@ func (s *session) recordRefusal(by server, err error) {
 	s.account.refusals[by.Name] = err
 }
 
-// explainTooFew returns [Refused] if the refusals alone leave fewer servers than the threshold. Otherwise, it returns
-// e, with the refusals.
+// explainTooFew adds the recorded refusals to e, and returns it. If so many servers have refused that the others cannot
+// reach the threshold, waiting for them would not help. Then it returns a [Refused] instead.
 func (s *session) explainTooFew(e *Unreachable) error {
 	for _, name := range slices.Sorted(maps.Keys(s.account.refusals)) {
 		e.Refusals = append(e.Refusals, fmt.Errorf("%s: %w", name, s.account.refusals[name]))

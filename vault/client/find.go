@@ -18,8 +18,8 @@ const AskForAddress = `If the server is gone, ask a friend for the addresses tha
 	"Type one of them with the code of your card"
 
 // Find looks for the account of a card. It verifies the answers of the servers before anybody enters a password. The
-// address of any one server of the vault is enough. But Find asks all on the card, because a hostile server could show
-// an old record, with a membership in which its owner is the only friend.
+// address of any one server of the vault is enough. But Find asks all servers on the card, because a hostile server
+// could show an old record, from a time when the server's owner was the only friend.
 func Find(ctx context.Context, card Card) (*Recovery, error) {
 	return FindInApp(ctx, card, nil)
 }
@@ -116,7 +116,8 @@ func (f *findings) add(l lookup) error {
 	return nil
 }
 
-// appendOtherServers adds the new addresses that a server names for the other servers.
+// appendOtherServers asks peer for the addresses of the other servers, and appends those that addresses lacks. If peer
+// does not answer, it appends nothing.
 func appendOtherServers(ctx context.Context, addresses []string, peer *friends.Peer) []string {
 	peer.ReadGossip(ctx, func(page *protocol.GossipAnswer) bool {
 		named := page.Addresses[:min(len(page.Addresses), ppss.MaxNodes)]
@@ -137,6 +138,7 @@ type lookup struct {
 	result func() (*accountState, error) // waits for the call
 }
 
+// startLookup begins to ask the server at address for the account, and returns without waiting.
 func (r *Recovery) startLookup(ctx context.Context, address string) lookup {
 	peer := &friends.Peer{Address: address}
 	result := sync.OnceValues(func() (*accountState, error) { return r.readAccount(ctx, peer) })
@@ -166,7 +168,8 @@ func (r *Recovery) readAccount(ctx context.Context, peer *friends.Peer) (*accoun
 	return account, nil
 }
 
-// refresh finds the servers again, and reads the account from all of them.
+// refresh finds the servers again, and reads the account from all of them. The error is [ErrOldCard] if the card was
+// replaced, or the account was deleted.
 func (r *Recovery) refresh(ctx context.Context) error {
 	r.session.pull(ctx)
 	if err := r.session.sync(ctx); err != nil {

@@ -78,7 +78,8 @@ func (c *Client) Confirm(ctx context.Context, name string, code protocol.Code) (
 	return spelling, err
 }
 
-// wrongCode returns the error for a code that does not belong to the user of an invitation.
+// wrongCode returns the error for a code that does not belong to the user of the expected invitation. If it belongs to
+// the user of another invitation of this friend, the error is an [OtherCode] with that name.
 func (s *session) wrongCode(code protocol.Code) error {
 	vault := s.Vault.Membership().Vault
 	hasCode := func(user protocol.PublicKey) bool { return protocol.FriendCode(vault, user) == code }
@@ -90,7 +91,8 @@ func (s *session) wrongCode(code protocol.Code) error {
 	return ErrFriendCode
 }
 
-// Inviters returns the friends whose invitations let a person use the servers. It asks no server.
+// Inviters returns the friends whose invitations let the person with this name use the servers. An invitation counts
+// unless it was taken back, or has expired unused. Inviters asks no server.
 func (c *Client) Inviters(name string) (names []string, err error) {
 	known, err := c.load(c.Path)
 	if err != nil {
@@ -109,8 +111,8 @@ func (c *Client) Inviters(name string) (names []string, err error) {
 	return names, nil
 }
 
-// OldKeyVotes reports whether the membership has an older key of this person, and not the newest one. It asks no
-// server.
+// OldKeyVotes reports whether this person's vote in the vault still belongs to an older key: the membership has that
+// key, and not the newest one. It asks no server.
 func (c *Client) OldKeyVotes() (bool, error) {
 	s, err := c.offlineSession()
 	if err != nil {
@@ -156,7 +158,8 @@ type Candidacy struct {
 	Inviters []string      // the other friends whose invitations the key has used
 }
 
-// candidacy returns nil unless this person waits for votes.
+// candidacy describes how far this person is from becoming a friend. It returns nil if he has no server, or if his key
+// is in the membership already.
 func (s *session) candidacy() *Candidacy {
 	v := s.Vault
 	key := s.candidateKey()

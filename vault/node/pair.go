@@ -72,8 +72,8 @@ func (n *Node) pair(_ *http.Request, request *protocol.Pair) (*protocol.Paired, 
 	return answer, err
 }
 
-// join makes the vault of a request the vault of this server. A server never leaves its vault, and takes memberships on
-// trust only once. The caller holds the lock of the pairing.
+// join makes the vault of a request the vault of this server, and adds the addresses of the request. A server that has
+// a vault keeps its own memberships, and refuses another vault. The caller holds the lock of the pairing.
 func (n *Node) join(request *protocol.Pair) (*friends.Vault, error) {
 	offered, err := friends.New(request.Memberships...)
 	if err != nil {

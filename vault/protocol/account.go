@@ -110,7 +110,7 @@ func Secret(owner ed25519.PrivateKey) [32]byte {
 	return derive([32]byte(owner.Seed()), "coffer vault secret\n", nil)
 }
 
-// Secret returns the [Secret] of the account. card must be the private key of c.
+// Secret removes the mask from c.Masked, and returns the [Secret] of the account. card must be the private key of c.
 func (c *Card) Secret(card ed25519.PrivateKey, account AccountID) [32]byte {
 	return mask(card, account, c.Masked)
 }
@@ -165,10 +165,9 @@ type RecordShare struct {
 	Masked [32]byte // the server's masked share
 }
 
-// Record returns the content of a record part that is not empty. Anybody can claim a higher version, so
-// believe [ErrRecordVersion] only if the owner has signed the part.
-//
-// It also checks that the membership, the shares and the cost of Argon2id are valid.
+// Record decodes the body of a record part, and checks that the membership, the shares and the cost of Argon2id are
+// valid. It fails for the empty body of a deleted account. Anybody can claim a higher version, so believe
+// [ErrRecordVersion] only if the owner has signed the part.
 func (p *Part) Record() (*Record, error) {
 	if LeadingVersion(p.Body) > RecordVersion {
 		return nil, ErrRecordVersion

@@ -61,7 +61,8 @@ func PeerID(s *tls.ConnectionState) (id ServerID) {
 // DefaultPort is the port of addresses that name none.
 const DefaultPort = "8470"
 
-// HostPort returns address with [DefaultPort] if it names no port.
+// HostPort returns address as host:port, with [DefaultPort] if it names no port. It refuses an address that is too
+// long, or has characters that could change the meaning of a URL or a card.
 func HostPort(address string) (string, error) {
 	host, port, err := net.SplitHostPort(address)
 	lacksPort := err != nil

@@ -72,7 +72,7 @@ func (m *Membership) KeyOf(name string) PublicKey {
 	return PublicKey{}
 }
 
-// Threshold returns how many servers of a record are needed to recover the key.
+// Threshold returns how many servers are needed to recover a key: more than half of the friends.
 func (m *Membership) Threshold() int { return len(m.Friends)/2 + 1 }
 
 const maxName = 40
@@ -226,7 +226,7 @@ func (i *Invitation) Verify() bool {
 // IsRemoval reports whether this is a removal.
 func (i *Invitation) IsRemoval() bool { return i.Key == PublicKey{} }
 
-// Expires returns the time until which the invitation can be used.
+// Expires returns the time until which the invitation can be used: 31 days after the time in its number.
 func (i *Invitation) Expires() time.Time { return NumberTime(i.Number).Add(31 * 24 * time.Hour) }
 
 // Admission permits an account for an owner key.

@@ -41,7 +41,8 @@ func validAddresses(n int, addresses ...string) (valid []string) {
 	return valid
 }
 
-// AddAddresses adds addresses that a user has typed.
+// AddAddresses adds addresses that a user has typed, before the older ones. It drops invalid addresses, and keeps at
+// most [protocol.MaxAddresses].
 func (v *Vault) AddAddresses(addresses ...string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -52,7 +52,8 @@ type Peer struct {
 	has         map[string]bool  // the [itemID] of each item that it has
 }
 
-// Call sends one request. It waits longer than a server waits for Raft.
+// Call sends one request over a new connection. Reads and gossip may take [Timeout]. Other requests may take three
+// times as long, which is longer than a server waits for Raft.
 func (p *Peer) Call(ctx context.Context, path string, request, answer any) error {
 	limit := 3 * Timeout
 	if path == protocol.PathRead || path == protocol.PathGossip {
@@ -281,8 +282,8 @@ func (s *serverSearch) widen(ctx context.Context) {
 	}
 }
 
-// worthWaiting reports whether the search may still find a server. With a majority, it expects nothing from addresses
-// that were silent recently.
+// worthWaiting reports whether the search may still find a server. majority means that most servers have answered. Then
+// it does not wait for addresses that were silent recently.
 func (s *serverSearch) worthWaiting(majority bool) bool {
 	if s.discovering || !s.wide {
 		return true
@@ -310,8 +311,8 @@ func (s *serverSearch) record(result attempt) {
 }
 
 // preferredAddress returns the address to keep for a server that has answered at p.Address, and has told these
-// addresses. It tries the address that the server names for itself. Otherwise, a hostile friend could relay
-// connections, and get his own addresses onto the cards.
+// addresses. It prefers the address that the server names for itself, if the server answers there, too. Otherwise, a
+// hostile friend could relay connections, and get his own addresses onto the cards.
 func (v *Vault) preferredAddress(ctx context.Context, p Peer, told []string) string {
 	reached := p.Address
 	if len(told) == 0 {
@@ -352,7 +353,8 @@ func (v *Vault) isNewAddress(id protocol.ServerID, address string) bool {
 	return slices.ContainsFunc(v.owners(id), hasOtherAddress)
 }
 
-// pullFrom adds the gossip of one server, and returns its addresses.
+// pullFrom reads the gossip of one server, adds its items to v, and records in p which items the server has. It returns
+// the addresses that the server has named.
 func (v *Vault) pullFrom(ctx context.Context, p *Peer) (told []string, err error) {
 	err = p.ReadGossip(ctx, func(page *protocol.GossipAnswer) bool {
 		// Add needs the time only to find expired invitations.
@@ -394,7 +396,8 @@ func itemID(i protocol.Item) string {
 	return string(hash[:16])
 }
 
-// Sum returns a hash of the items. It ignores their order and old memberships, because they differ between machines.
+// Sum returns a hash of the items, with which two machines find out that they have the same ones. It ignores the order
+// of the items and old memberships, because they differ between machines.
 func (v *Vault) Sum() [32]byte {
 	present := v.Membership()
 	var ids []string
@@ -408,7 +411,8 @@ func (v *Vault) Sum() [32]byte {
 	return sha256.Sum256(append(protocol.Encode(present), strings.Join(ids, "")...))
 }
 
-// recordAddress stores the address of a server, and reports whether a friend has chosen this server.
+// recordAddress stores the address of a server and the addresses that it has told, for each owner key that has chosen
+// this server. It reports whether there is such a key.
 func (v *Vault) recordAddress(p *Peer, told []string) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -447,8 +451,9 @@ func (v *Vault) countUnreached(c Caller, peers map[protocol.ServerID]*Peer) (unr
 	return unreached, majority
 }
 
-// Push sends each server the items that it lacks. It returns how many servers have got them all. A laptop passes its
-// owner key, which signs the requests. Then its own server also gets addresses.
+// Push sends each server the items that it lacks. It returns how many servers have got them all. A server passes nil
+// for owner and addresses. A laptop passes its owner key, which signs the requests, and addresses, which only its own
+// server gets.
 func (v *Vault) Push(
 	ctx context.Context, peers map[protocol.ServerID]*Peer, owner ed25519.PrivateKey, addresses []string,
 ) (complete int) {
@@ -514,8 +519,9 @@ func (p *Peer) push(ctx context.Context, items []protocol.Item, owner ed25519.Pr
 	}
 }
 
-// HandleGossip handles a request to the server self. from is the caller's address, and caller the id of its TLS key, or
-// zero. It reports whether the vault has changed, and whether the caller is the server of another friend.
+// HandleGossip adds the items and addresses of a request that the server self has received. from is the caller's
+// address, and caller the id of its TLS key, or zero. It reports whether the vault has changed, and whether the caller
+// is the server of another friend.
 func (v *Vault) HandleGossip(
 	now time.Time, request *protocol.GossipRequest, self, caller protocol.ServerID, from netip.Addr,
 ) (changed, member bool) {

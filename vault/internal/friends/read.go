@@ -14,7 +14,8 @@ func (v *Vault) Membership() *protocol.Membership {
 	return v.membership()
 }
 
-// Memberships returns the newest memberships that were in force, for [New].
+// Memberships returns the last [protocol.MaxItems] memberships that were in force, for [New]. The present one comes
+// last.
 func (v *Vault) Memberships() []protocol.SignedMembership {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -55,7 +56,8 @@ func (v *Vault) Spelling(name string) string {
 	return ""
 }
 
-// Users returns the keys that have used an invitation, and whether the invitation admits keys.
+// Users returns the keys that have used the invitation with this key. open is false if the invitation is unknown, or
+// was taken back. An invitation that is used or has expired is still open.
 func (v *Vault) Users(invitation protocol.PublicKey) (users []protocol.PublicKey, open bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -143,6 +145,7 @@ func (v *Vault) Members() []Member {
 	return v.members()
 }
 
+// members is [Vault.Members] for a caller that holds v.mu.
 func (v *Vault) members() (all []Member) {
 	for _, friend := range v.membership().Friends {
 		server := v.server(friend.Key)

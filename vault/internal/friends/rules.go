@@ -16,7 +16,8 @@ import (
 // largest number, and no membership could follow.
 const maxJump = 1000
 
-// replaces reports whether next, which these keys have signed, replaces the present membership.
+// replaces reports whether next replaces the present membership: it has a higher number, and more than half of the
+// present friends have signed it. signed reports whether a key has signed next.
 func replaces(next, present *protocol.Membership, signed func(protocol.PublicKey) bool) bool {
 	votes := 0
 	for _, f := range present.Friends {
@@ -27,8 +28,8 @@ func replaces(next, present *protocol.Membership, signed func(protocol.PublicKey
 	return next.Number > present.Number && 2*votes > len(present.Friends)
 }
 
-// maySign reports whether a friend who wants exactly these friends signs next. He may sign several memberships that
-// compete.
+// maySign reports whether a friend may sign next: it must contain exactly the friends that he wants, and have a number
+// in range. He may sign several memberships that compete.
 func maySign(next, present *protocol.Membership, wanted []protocol.Friend) bool {
 	return slices.Equal(next.Friends, wanted) && numberInRange(next, present)
 }
@@ -38,7 +39,8 @@ func numberInRange(next, present *protocol.Membership) bool {
 	return next.Number > present.Number && next.Number-present.Number <= maxJump
 }
 
-// Vote signs memberships with all changes that this friend has made, if there are any.
+// Vote signs the next membership that this friend wants, if his invitations, votes and removals change the present one.
+// A membership comes into force when a majority has signed it.
 func (v *Vault) Vote(friend ed25519.PrivateKey) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

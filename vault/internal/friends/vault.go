@@ -305,8 +305,9 @@ func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, acceptExpired
 	return true
 }
 
-// mayAdmit reports whether an admission is new, and within the limits. An invitation admits a second key only so that
-// all machines learn that a thief has used it, whichever key they saw first.
+// mayAdmit reports whether an admission is new, comes from a known key, and is within the limits. It verifies no
+// signature. An invitation admits two keys, although it is meant for one. So if a thief has used it, too, all machines
+// learn this, whichever key they saw first.
 func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 	root, known := v.roots[a.Signed.By]
 	limit := maxInvitedKeys
@@ -340,6 +341,7 @@ func (v *Vault) admit(a *protocol.Admission) {
 	}
 }
 
+// addVote keeps a valid vote for the user of an invitation, and reports whether it is new.
 func (v *Vault) addVote(vote *protocol.Vote) bool {
 	isKnown := v.hasVote(vote.Signed.By, vote.InvitationKey, vote.Friend)
 	if isKnown || !v.mayVote(vote) || !vote.Verify(v.membership().Vault) {
@@ -410,7 +412,7 @@ func supersedes(next, old *protocol.Server) bool {
 	return slices.Compare(next.Confirmation.Info, old.Confirmation.Info) > 0
 }
 
-// server returns the present choice of an owner key, or nil.
+// server returns the server that an owner key has chosen, or nil.
 func (v *Vault) server(owner protocol.PublicKey) *protocol.Server {
 	i := slices.IndexFunc(v.facts.Servers, func(s protocol.Server) bool { return s.Signed.By == owner })
 	if i < 0 {

@@ -33,7 +33,8 @@ func (l *Ledger) wakeUp() {
 	}
 }
 
-// CleanUp destroys the keys that are not needed any more after the latest commands.
+// CleanUp destroys the keys that the rules do not keep, in the accounts that have got a new record or their last guess
+// since the last call. An account that fails stays on the list for the next call.
 func (l *Ledger) CleanUp(ctx context.Context) error {
 	changes, upTo := l.takeUncleaned()
 
@@ -126,7 +127,8 @@ func (l *Ledger) destroySpentKey(ctx context.Context, id protocol.AccountID, v *
 	return nil
 }
 
-// answerAll evaluates the guesses at the present record. It returns nil if their answers are written down already.
+// answerAll evaluates each counted guess that was made for the present record, so that the answers can outlive the key
+// k. It returns nil if the ledger has these answers already.
 func (l *Ledger) answerAll(ctx context.Context, id protocol.AccountID, v *view, k Key) (*answers, error) {
 	if v.answers != nil {
 		return nil, nil

@@ -25,6 +25,7 @@ type Rules struct {
 // Standard are the rules of every server: ten guesses.
 var Standard = Rules{Budget: protocol.Budget, Verify: verifyCommand}
 
+// verifyCommand implements [Rules.Verify]. key is the owner's key for a part, and the card's key for a guess.
 func verifyCommand(command any, key protocol.PublicKey) bool {
 	switch command := command.(type) {
 	case *protocol.Put:
@@ -116,11 +117,12 @@ func (a *Account) isCurrent(g protocol.Guess) bool { return g.At == a.Numbers.At
 func (r Rules) Spent(account Account) bool { return len(account.Guesses) >= r.Budget }
 
 // Keeps reports whether the server keeps a key that it made for the record with this number. named means that the
-// record of the account names the key.
+// present record of the account names the key.
 //
-// The server keeps keys for later records, because such a record may be signed already. After the last guess, it writes
-// down its answers, and destroys the present key. But it keeps a key that has answered none of these guesses, because
-// the owner's new card may arrive after the new record.
+// The server keeps keys for later records, because such a record may be signed already. It gives up keys for earlier
+// records, and keys that the present record does not name. It keeps the present key until all guesses are used up. Even
+// then, it keeps the key if all of these guesses were for other records, because the owner's new card may arrive after
+// the new record.
 func (r Rules) Keeps(account Account, number uint64, named bool) bool {
 	current := account.Numbers[protocol.KindRecord]
 	if number > current {

@@ -37,6 +37,7 @@ func (k *keyLocks) lock(id protocol.AccountID, maxWaiters int) (unlock func(), e
 	}, nil
 }
 
+// addUser returns the lock of an account, and counts the caller as its user. It refuses if too many would wait.
 func (k *keyLocks) addUser(id protocol.AccountID, maxWaiters int) (*keyLock, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

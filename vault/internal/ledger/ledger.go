@@ -131,7 +131,7 @@ type answers struct {
 	Evaluated []protocol.Element // in the order of the guesses; zero for guesses at other records
 }
 
-// replay applies an entry that this server wrote.
+// replay restores the state from one entry of the file, when the ledger is opened. at is the offset of the entry.
 func (l *Ledger) replay(at int64, h header, payload []byte) error {
 	var e entry
 	if err := protocol.DecodeOwn(payload, &e); err != nil {
@@ -214,7 +214,8 @@ func (l *Ledger) applyAnswers(at int64, written *answers) bool {
 	return true
 }
 
-// Put judges a request of a client, and reports whether it has changed anything. The caller checks that the owner may
+// Put stores the parts and guesses of a client's request that the rules accept, and reports whether there were any. It
+// refuses the whole request if it exceeds the account's daily limit of changes. The caller checks that the owner may
 // have an account.
 func (l *Ledger) Put(p *protocol.Puts) (changed bool, err error) {
 	if !p.Verify() {
@@ -371,7 +372,8 @@ func (l *Ledger) evaluateGuess(ctx context.Context, g *protocol.Guess) (none pro
 	return l.evaluate(ctx, g.Account, key, g.Element)
 }
 
-// checkCounted returns a refusal unless the guess is counted, and is for the present record.
+// checkCounted returns nil if the guess is counted, and is for the present record. Otherwise, it returns the refusal
+// that tells the client why.
 func (l *Ledger) checkCounted(account Account, g *protocol.Guess) error {
 	switch {
 	case !account.isCurrent(*g):
@@ -497,7 +499,8 @@ func (l *Ledger) view(id protocol.AccountID) (*view, error) {
 	return v, l.file.err
 }
 
-// readRecord returns nil if the account has no record yet, or is deleted.
+// readRecord reads the record of an account from the file. It returns nil if the account has no record yet, or is
+// deleted.
 func (l *Ledger) readRecord(stored *storedAccount) (*protocol.Record, error) {
 	if stored.Numbers[protocol.KindRecord] == 0 {
 		return nil, nil
@@ -577,8 +580,8 @@ func (l *Ledger) MakeKey(ctx context.Context, r *protocol.KeyRequest) (*protocol
 	return &protocol.KeyAnswer{Public: key.Public, Evaluated: evaluated}, err
 }
 
-// keyForRequest returns the key that the same request has made before, or makes one. The caller holds the key lock of
-// the account.
+// keyForRequest returns the key that the same request has made before, or makes one within the daily limit. If the
+// account has maxKeys already, it first destroys an unused key. The caller holds the key lock of the account.
 func (l *Ledger) keyForRequest(ctx context.Context, r *protocol.KeyRequest, currentRecord uint64) (Key, error) {
 	id := r.Owner.AccountID()
 	keys, err := l.keys.List(id)

@@ -103,7 +103,7 @@ type signedGuess struct {
 	card  protocol.PublicKey
 }
 
-// verify gives the same results as Standard.Verify.
+// verify is like Standard.Verify, but does not verify a guess again that it has recently found valid.
 func (v *signatureCache) verify(command any, key protocol.PublicKey) bool {
 	g, isGuess := command.(*protocol.Guess)
 	if !isGuess {

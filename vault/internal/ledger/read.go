@@ -64,7 +64,8 @@ func (l *Ledger) accountOfCard(cardKey protocol.PublicKey) (none protocol.Accoun
 	return e.Put.Owner.AccountID(), nil
 }
 
-// State returns this server's view of an account.
+// State returns the numbers of an account's parts, its counted guesses, and whether this server still has its key. It
+// may test the key in the HSM; see [Ledger.hasKey].
 func (l *Ledger) State(ctx context.Context, id protocol.AccountID) (*protocol.State, error) {
 	v, err := l.view(id)
 	if err != nil {
@@ -73,7 +74,8 @@ func (l *Ledger) State(ctx context.Context, id protocol.AccountID) (*protocol.St
 	return &protocol.State{Numbers: v.Numbers, Guesses: v.Guesses, Key: l.hasKey(ctx, id, v)}, nil
 }
 
-// Parts returns some parts of an account, and its counted guesses.
+// Parts returns the parts of these kinds that an account has, and all its counted guesses. Owner is set only if the
+// result has a part.
 func (l *Ledger) Parts(id protocol.AccountID, kinds ...protocol.Kind) (*protocol.Puts, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
