@@ -45,9 +45,9 @@ func compress(p *nistec.P256Point) [33]byte { return [33]byte(p.BytesCompressed(
 // multiplier returns x(k·P) for a key k in the token.
 type multiplier func(p *nistec.P256Point) ([]byte, error)
 
-// multiply computes k·b from x(k·b), x(k·(b+G)) and the public key k·G. Two points have the x coordinate x(k·b). The
-// right one is the point whose sum with the public key has the x coordinate x(k·(b+G)). If neither fits, the error is
-// errFault.
+// multiply returns the point k·b for a key k in the token. The token offers only ECDH, which returns just the x
+// coordinate of a product. Two points have the x coordinate x(k·b), so multiply also asks for x(k·(b+G)). The right
+// point is the one whose sum with the public key k·G has this x coordinate. If neither fits, the error is errFault.
 func multiply(xOfProduct multiplier, public, b *nistec.P256Point) (*nistec.P256Point, error) {
 	// If b is G or -G, b+G may be the point at infinity, which tokens refuse. But then the result is known.
 	raw := b.Bytes()

@@ -62,7 +62,8 @@ func (s *session) tryEvaluate(key *wrappedKey) error {
 	return nil
 }
 
-// attack returns an error for each way in which the token would reveal the key of a blob.
+// attack tries the operations with which somebody who has the PIN could get the key of a blob out of the token. The
+// token must refuse each of them. The error names those that it has allowed.
 func (s *session) attack(wrapped *wrappedKey) (found error) {
 	key, err := s.unwrap(wrapped, unwrappedKeyTemplate())
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 
 const confVariable = "SOFTHSM2_CONF"
 
-// copyDir returns the folder of the copy.
+// copyDir returns the folder for the working copy of the SoftHSM token.
 func (c *Config) copyDir() string { return filepath.Join(c.RunDir, "token.copy") }
 
 func (c *Config) tokensDir() string { return filepath.Join(c.copyDir(), "tokens") }
@@ -36,6 +36,8 @@ func (c *Config) makeEmptyCopy() error {
 	return nil
 }
 
+// recreateCopyDir replaces the folder of the copy with an empty one, writes a configuration of SoftHSM there, and names
+// this file in the environment.
 func (c *Config) recreateCopyDir() error {
 	if err := os.RemoveAll(c.copyDir()); err != nil {
 		return err

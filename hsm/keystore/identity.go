@@ -63,9 +63,10 @@ func (i *identity) write(dir string) error {
 	return durable.WriteFile(identityFile(dir), append(content, '\n'), 0o600)
 }
 
-// deriveCertificate derives the TLS key with one evaluation of the OPRF (RFC 9497). The key stays in memory, because
-// any stranger could keep a token busy that signs each handshake. Clients know the hash of the key, so the name and the
-// dates in the certificate do not matter.
+// deriveCertificate returns a self-signed certificate with the server's TLS key. It derives this key from the key in
+// blob, with one evaluation of the OPRF (RFC 9497). The key stays in memory, because any stranger could keep a token
+// busy that signs each handshake. Clients know the hash of the key, so the name and the dates in the certificate do not
+// matter.
 func deriveCertificate(token Token, blob []byte) (*tls.Certificate, error) {
 	blinded, err := ppss.Blind(identityOwner)
 	if err != nil {

@@ -114,7 +114,8 @@ func Open(dir string, s Settings) (*Store, error) {
 	return &Store{token, certificate, s.location(i), i.Blob}, nil
 }
 
-// Created reports whether [Create] may have completed the server in dir.
+// Created reports whether [Create] has completed the server in dir. An identity that cannot be read counts as complete,
+// so that the caller does not replace the keys of an existing server.
 func Created(dir string) bool {
 	i, err := readIdentity(dir)
 	if err != nil {
@@ -123,7 +124,8 @@ func Created(dir string) bool {
 	return i.Blob != nil
 }
 
-// certificate derives the same TLS key as the first start, or fails.
+// certificate derives the TLS key with token, and verifies that it is the key from the server's first start. The error
+// is [ErrOtherToken] if the token cannot use the blob.
 func (i *identity) certificate(token Token) (*tls.Certificate, error) {
 	certificate, err := deriveCertificate(token, i.Blob)
 	switch {
@@ -227,7 +229,8 @@ func checkDestroy(token Token) error {
 	return nil
 }
 
-// provision prepares a token for its first key.
+// provision prepares a token for its first key. SoftHSM and a TPM get a new PIN. SoftHSM and a PKCS#11 module then go
+// through [hsm.Provision].
 func (s Settings) provision(dir string, i *identity) error {
 	// SoftHSM and a TPM get a new random PIN. An interrupted first start may have left a token with another PIN.
 	if s.Module == "" {
@@ -252,6 +255,7 @@ func (s Settings) provision(dir string, i *identity) error {
 	return nil
 }
 
+// open opens the TPM or the PKCS#11 token that s names, with the PIN from its file.
 func (s Settings) open(dir string, i *identity) (Token, error) {
 	if s.TPM != "" {
 		pin, err := s.readPIN(dir)

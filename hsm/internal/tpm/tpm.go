@@ -68,7 +68,8 @@ func (t *Token) retry(f func() error) error {
 // isTPMError reports whether err comes from the TPM, and not from a blob.
 func isTPMError(err error) bool { return err != nil && !errors.Is(err, hsm.ErrBlob) }
 
-// runOnce runs f once. It connects before, and disconnects after an error of the TPM.
+// runOnce connects if necessary, and runs f once. Afterwards, it verifies that the parent key is still this token's.
+// After an error of the TPM, it disconnects, so that the next call begins with a new connection.
 func (t *Token) runOnce(f func() error) error {
 	if t.device == nil {
 		if err := t.connect(); err != nil {
@@ -153,8 +154,8 @@ func (t *Token) disconnect() error {
 	return device.Close()
 }
 
-// checkParentKey returns an error if the TPM does not work. Without the kernel's resource manager, another program can
-// also put its own key at the handle of the parent.
+// checkParentKey returns an error unless the TPM answers, and still has this token's parent key. Without the kernel's
+// resource manager, another program can put its own key at the handle of the parent.
 func (t *Token) checkParentKey() error {
 	parent, err := tpm2.ReadPublic{ObjectHandle: t.parent.Handle}.Execute(t.device)
 	if err != nil {
