@@ -74,7 +74,8 @@ func (l *Log) removeCaller(command string, p *proposal) {
 	}
 }
 
-// apply handles committed commands, and ends their proposals. index is the last committed entry.
+// apply passes committed commands to [Config.Apply], and wakes the calls of Propose that wait for them. If Apply fails,
+// it ends the log. index is the last committed entry.
 func (l *Log) apply(commands [][]byte, index uint64) {
 	// Followers learn that entries are committed only from the next message of the leader. If no other entry follows
 	// soon, the leader appends an empty entry, so that they need not wait.
@@ -114,7 +115,8 @@ func (l *Log) takeDueCommands() (commands [][]byte) {
 	return commands
 }
 
-// appendIfLeader appends commands if this member leads. Members learn the result when they apply them.
+// appendIfLeader hands commands to raft, which drops them unless this member leads. It skips commands that are too
+// long. It does not wait: members learn the result when they apply the commands.
 func (l *Log) appendIfLeader(commands [][]byte) {
 	for _, c := range commands {
 		if len(c) <= MaxCommand {

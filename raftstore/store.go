@@ -111,7 +111,8 @@ func (s *store) replay() error {
 	}
 }
 
-// write returns nil when the change is on the disk.
+// write appends a change to the file durably, and then applies it. If the write fails, or takes longer than hangTime,
+// it ends the log.
 func (s *store) write(c *change) error {
 	if err := s.log.Err(); err != nil {
 		return err
@@ -156,7 +157,8 @@ func (s *store) appendToFile(c *change) (body []byte, err error) {
 	return body, err
 }
 
-// apply records the change at the end of the file. body is its encoding.
+// apply updates the entries, the values and the size in memory for a change that was just written or read. The change
+// begins at the offset s.size of the file, and body is its encoding.
 func (s *store) apply(c *change, body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -192,7 +194,8 @@ func (s *store) LastIndex() (uint64, error) {
 	return uint64(len(s.entries)), nil
 }
 
-// GetLog reads an entry from the disk. If this fails for a committed entry, Raft panics. The server would stop anyway.
+// GetLog reads an entry from the file. A failed read ends the log. Raft may then panic, which is acceptable, because
+// the server would stop anyway.
 func (s *store) GetLog(index uint64, e *raft.Log) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -241,7 +244,8 @@ func (s *store) DeleteRange(from, to uint64) error {
 	return s.write(&change{Drop: to + 1 - from})
 }
 
-// Set returns no error, because raft would panic. A failure ends the log, and then no message leaves this member.
+// Set stores a value, such as raft's term or vote. It returns no error, because raft would panic. A failure ends the
+// log instead, and then no message leaves this member.
 func (s *store) Set(key, value []byte) error {
 	s.write(&change{Values: map[string][]byte{string(key): value}})
 	return nil

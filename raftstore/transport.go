@@ -140,7 +140,8 @@ func (t *transport) answer(r *http.Request) (*reply, error) {
 	return t.deliver(request)
 }
 
-// deliver passes a request to raft, and waits for its response. A leader also gets the commands of this member.
+// deliver passes a request to raft, and waits for its response. If raft has accepted an append, the sender is the
+// leader. Then the reply also carries the commands that this member wants to have appended.
 func (t *transport) deliver(request raft.WithRPCHeader) (*reply, error) {
 	responses := make(chan raft.RPCResponse, 1)
 	select {
