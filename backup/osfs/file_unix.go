@@ -124,6 +124,16 @@ func (f *File) Truncate(size int64) error { return unix.Ftruncate(f.fd, size) }
 // Sync writes the content to the disk.
 func (f *File) Sync() error { return unix.Fsync(f.fd) }
 
+// Flush returns the write errors that a file system reports only when a file is closed, as NFS and FUSE may. The file
+// stays open, because Flush closes a second descriptor. It does not wait for the disk.
+func (f *File) Flush() error {
+	second, err := unix.FcntlInt(uintptr(f.fd), unix.F_DUPFD_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	return unix.Close(second)
+}
+
 // Stat describes the file as [Dir.Stat] does, without its name.
 func (f *File) Stat(e *tree.Entry) error {
 	var st unix.Stat_t

@@ -85,11 +85,12 @@ func (f *File) Sparse() {
 	_ = windows.DeviceIoControl(f.handle(), windows.FSCTL_SET_SPARSE, nil, 0, nil, 0, &n, nil)
 }
 
-// Apply sets the times, and whether the file is read-only. It flushes the content first, because [Dir.Sync] cannot
-// flush the volume.
-func (f *File) Apply(e *tree.Entry, _ bool) error {
-	return errors.Join(f.Sync(), apply(f.handle(), e))
-}
+// Flush returns the errors of earlier writes. On Windows, it also waits for the disk, because [Dir.Sync] cannot flush
+// the volume.
+func (f *File) Flush() error { return f.Sync() }
+
+// Apply sets the times, and whether the file is read-only.
+func (f *File) Apply(e *tree.Entry, _ bool) error { return apply(f.handle(), e) }
 
 // apply sets the modification time. A file becomes read-only if its mode does not let the owner write.
 func apply(h handle, e *tree.Entry) error {

@@ -58,4 +58,5 @@ func (*File) Seek(int64, int) (int64, error)     { return 0, errNone }
 func (*File) WriteAt([]byte, int64) (int, error) { return 0, errNone }
 func (*File) Truncate(int64) error               { return errNone }
 func (*File) Sync() error                        { return errNone }
+func (*File) Flush() error                       { return errNone }
 func (*File) Sparse()                            {}

@@ -156,7 +156,7 @@ func (d *Dir) remove(name string) error {
 }
 
 // Sync makes the file system durable on Unix systems. On Windows, it does nothing, because only administrators may
-// flush a volume. [File.Apply] flushes each file instead.
+// flush a volume. [File.Flush] flushes each file instead.
 func (d *Dir) Sync() error { return nil }
 
 // Chmod sets the mode of the directory on Unix systems. On Windows, a directory has no mode, so it does nothing.

@@ -25,7 +25,9 @@ type outFile struct {
 	file    *osfs.File // nil: not open
 	users   int        // of file
 	created bool
-	inode   uint64 // inode of the file with the tempName, while it is closed
+
+	inode    uint64 // inode of the file with the tempName, while it is closed
+	closeErr error  // why the file lacks data that was written before it was closed
 
 	replaces fileVersion // the existing file when this file was planned
 
@@ -110,6 +112,13 @@ func (f *outFile) complete(file *osfs.File) {
 			return
 		}
 	}
+
+	// A file that lacks data must not replace the existing one.
+	if err := file.Flush(); err != nil {
+		f.giveUp(fmt.Errorf("writing: %w", err))
+		return
+	}
+
 	if err := file.Apply(f.entry, f.dir.ownsNewFiles); err != nil {
 		f.restorer.reportNotApplied(tree.Join(f.dir.path, f.entry.Name), f.entry, err)
 	}
@@ -150,6 +159,9 @@ func (f *outFile) acquire() (*osfs.File, error) {
 	defer f.mu.Unlock()
 	if f.failed.Load() {
 		return nil, errGivenUp
+	}
+	if f.closeErr != nil {
+		return nil, fmt.Errorf("writing: %w", f.closeErr)
 	}
 
 	if f.file == nil {
@@ -226,7 +238,7 @@ func (f *outFile) close() {
 	if f.pending.Load() > 0 {
 		f.inode = f.file.Inode()
 	}
-	f.file.Close()
+	f.closeErr = f.file.Close()
 	f.file = nil
 	f.restorer.openFiles.Add(-1)
 }
