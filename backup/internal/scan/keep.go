@@ -181,9 +181,9 @@ func (s *scanner) withPreviousNames(n *dirNode, prev *tree.Entry, names []string
 		s.log.Failed(n.path, err)
 	}
 
-	// If no earlier entries can stand in, the directory is missing instead of outdated.
+	// If no name is known, the directory is missing instead of outdated. Readers do not enter a missing directory.
 	wasEmpty := prev != nil && prev.Count == 0
-	if err != nil && len(n.previous) == 0 && !wasEmpty {
+	if err != nil && len(names)+len(n.previous) == 0 && !wasEmpty {
 		self.Flags &^= tree.Changed
 		self.Flags |= tree.Missing
 	}

@@ -35,6 +35,15 @@ func (d watchedDir) Stat(name string, e *tree.Entry) (err error) {
 
 func (d watchedDir) Details(name string, e *tree.Entry) (err error) {
 	d.watchCall(name, func() { err = d.source.Details(name, e) })
+	return finishDetails(e, err)
+}
+
+// finishDetails limits the extended attributes of e. err is the error of reading them. After an error, it clears the
+// change time, because the next run would otherwise reuse the incomplete attributes.
+func finishDetails(e *tree.Entry, err error) error {
+	if err != nil {
+		e.Ctime = tree.Time{}
+	}
 	return cmp.Or(err, e.FitXattrs())
 }
 
@@ -68,7 +77,7 @@ func (f watchedFile) Stat(e *tree.Entry) (err error) {
 
 func (f watchedFile) Details(e *tree.Entry) (err error) {
 	f.dir.watchCall(f.name, func() { err = f.SourceFile.Details(e) })
-	return cmp.Or(err, e.FitXattrs())
+	return finishDetails(e, err)
 }
 
 func (f watchedFile) Close() (err error) {

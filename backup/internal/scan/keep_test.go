@@ -1,0 +1,90 @@
+//go:build unix
+
+package scan
+
+import (
+	"syscall"
+	"testing"
+
+	"coffer/backup/tree"
+)
+
+// halfListed is a source whose subdirectories return their names together with an error, as after a bad sector.
+type halfListed struct {
+	tree.SourceDir
+	isSubdirectory bool
+}
+
+func (d halfListed) Names() ([]string, error) {
+	names, err := d.SourceDir.Names()
+	if err == nil && d.isSubdirectory {
+		err = syscall.EIO
+	}
+	return names, err
+}
+
+func (d halfListed) Dir(name string) (tree.SourceDir, error) {
+	sub, err := d.SourceDir.Dir(name)
+	return halfListed{SourceDir: sub, isSubdirectory: true}, err
+}
+
+// The first backup of a dying card may be its only one. No reader enters a missing directory.
+func TestHalfListedDirectoryIsNotMissing(t *testing.T) {
+	f := newFixture(t)
+	card := &source{files: map[string]*sourceFile{"photos/one": file("readable")}}
+
+	r := f.scan(func(o *Options) { o.Files = halfListed{SourceDir: card} })
+	f.want(r, map[string]string{"photos": "/", "photos/one": "readable"})
+	if len(r.Report.Failed) != 1 || !r.Partial {
+		t.Errorf("failed %v, partial %v", r.Report.Failed, r.Partial)
+	}
+
+	photos, err := f.st.Child(t.Context(), r.Root.Subtree, "photos")
+	must(t, err)
+	if photos.Flags&(tree.Missing|tree.Changed) != tree.Changed {
+		t.Errorf("the directory has the flags %b, want Changed", photos.Flags)
+	}
+}
+
+// withXattr is a flat source in which the top and each file have an extended attribute. If err is set, reading it fails.
+type withXattr struct {
+	tree.SourceDir
+	err error
+}
+
+func (d withXattr) Details(_ string, e *tree.Entry) error {
+	if d.err == nil {
+		e.Xattrs = []tree.Xattr{{Name: "user.tag", Value: []byte("red")}}
+	}
+	return d.err
+}
+
+func (d withXattr) File(name string) (tree.SourceFile, error) {
+	f, err := d.SourceDir.File(name)
+	return fileWithXattr{SourceFile: f, dir: d}, err
+}
+
+type fileWithXattr struct {
+	tree.SourceFile
+	dir withXattr
+}
+
+func (f fileWithXattr) Details(e *tree.Entry) error { return f.dir.Details("", e) }
+
+func TestUnreadableXattrsAreReadAgain(t *testing.T) {
+	f := newFixture(t)
+	files := &source{files: map[string]*sourceFile{"letter": file("text")}}
+
+	r := f.scan(func(o *Options) { o.Files = withXattr{SourceDir: files, err: syscall.EIO} })
+	if len(r.Report.Warnings) != 2 {
+		t.Errorf("the warnings are %v, want one for the top and one for the file", r.Report.Warnings)
+	}
+
+	r = f.scan(func(o *Options) { o.Files = withXattr{SourceDir: files} })
+	must(t, f.st.Refresh(t.Context()))
+	letter, err := f.st.Child(t.Context(), r.Root.Subtree, "letter")
+	must(t, err)
+	if len(r.Root.Xattrs) != 1 || len(letter.Xattrs) != 1 {
+		t.Errorf("the top has the attributes %v, and the file has %v", r.Root.Xattrs, letter.Xattrs)
+	}
+}
