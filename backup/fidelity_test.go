@@ -256,6 +256,10 @@ func TestOrdinaryUser(t *testing.T) {
 	if err != nil || !e.Missing {
 		t.Errorf("%+v, %v", e, err)
 	}
+	e, err = f.repo.Stat(t.Context(), s, "closed/inside")
+	if err != nil || !e.Missing {
+		t.Errorf("a file in an unreadable directory must be missing, not deleted: %+v, %v", e, err)
+	}
 	if _, err := f.repo.ReadFile(t.Context(), s, "secret"); !errors.Is(err, report.ErrNotExist) {
 		t.Errorf("reading a file that was not saved: got %v, want ErrNotExist", err)
 	}

@@ -96,13 +96,18 @@ func entryOf(e *tree.Entry) Entry {
 	return out
 }
 
-// find returns the entry at a path; "" and "/" are the root.
+// find returns the entry at a path; "" and "/" are the root. The names in a missing directory are unknown, so each path
+// below it gives the entry of this directory. Otherwise, its files would look deleted.
 func (r *Browser) find(ctx context.Context, s *Snapshot, name string) (tree.Entry, error) {
 	e := s.Root
 	for _, part := range tree.Split(name) {
 		if e.Type != tree.Dir {
 			return e, fmt.Errorf("%q in snapshot %.8s: %w", name, s.ID, ErrNoPath)
 		}
+		if e.Flags&tree.Missing != 0 {
+			break
+		}
+
 		child, err := r.chunkStore.Child(ctx, e.Subtree, part)
 
 		// Only the bare error means an unknown name. A wrapped error means that the directory is lost.
@@ -118,6 +123,7 @@ func (r *Browser) find(ctx context.Context, s *Snapshot, name string) (tree.Entr
 }
 
 // Stat describes the entry at a path of the snapshot. Paths are relative to its root, with or without a leading "/".
+// For a path below a directory with [Entry.Missing], it describes that directory.
 func (r *Browser) Stat(ctx context.Context, s *Snapshot, name string) (Entry, error) {
 	e, err := r.find(ctx, s, name)
 	if err != nil {

@@ -27,11 +27,11 @@ type File struct {
 }
 
 func (r *Browser) open(ctx context.Context, s *Snapshot, name string, e *tree.Entry) (*File, error) {
-	if e.Type != tree.File {
-		return nil, fmt.Errorf("%q in snapshot %.8s is a %s, not a file", name, s.ID, typeNames[e.Type])
-	}
 	if e.Flags&tree.Missing != 0 {
 		return nil, neverRead(s, name)
+	}
+	if e.Type != tree.File {
+		return nil, fmt.Errorf("%q in snapshot %.8s is a %s, not a file", name, s.ID, typeNames[e.Type])
 	}
 
 	spans, err := r.chunkStore.Spans(ctx, e)
