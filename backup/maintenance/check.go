@@ -172,7 +172,9 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 		}
 
 		// Try again if a prune has written a tombstone or deleted an index object meanwhile.
-		isNew := func(t *snapshot.Tombstone) bool { return !slices.Contains(before, t) }
+		isNew := func(t *snapshot.Tombstone) bool {
+			return !slices.ContainsFunc(before, func(old *snapshot.Tombstone) bool { return old.Name == t.Name })
+		}
 		pruned := slices.ContainsFunc(after, isNew) || errors.Is(err, report.ErrNotExist)
 		if !pruned {
 			break

@@ -101,9 +101,12 @@ func (c *Catalog) ReadTombstones(ctx context.Context) ([]*Tombstone, error) {
 				continue
 			}
 		}
-		tombstone.Written = c.writeTime(name, info)
 		known[name] = tombstone
-		all = append(all, tombstone)
+
+		// Each caller gets a copy, because a prune reads Written without the lock.
+		dated := *tombstone
+		dated.Written = c.writeTime(name, info)
+		all = append(all, &dated)
 	}
 
 	c.tombstones.read = known
