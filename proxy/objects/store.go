@@ -5,7 +5,7 @@
 // the store finds out what the backend accepted before it uses the name again.
 //
 // One S3 object is one object in the backend, in the format of package seal. FORMAT.md in the parent folder
-// describes names, metadata and the order of a write. All methods are safe for concurrent use.
+// describes names and metadata, and DESIGN.md the order of a write. All methods are safe for concurrent use.
 //
 // # Words
 //
