@@ -58,6 +58,14 @@ func (k *Keys) Seal(name string, plain []byte) []byte {
 // Open opens what [Keys.Seal] returned. It returns verified bytes or an error, never both.
 func (k *Keys) Open(name string, sealed []byte) ([]byte, error) {
 	size := int64(len(sealed))
+	if _, sizeErr := PlainSize(size); sizeErr != nil {
+		// A newer object may have a size that is impossible in this version.
+		if _, err := OpenObjectKey(k, sealed, name); errors.Is(err, ErrVersion) {
+			return nil, err
+		}
+		return nil, sizeErr
+	}
+
 	r, err := ReadStart(context.Background(), memorySource(sealed), size, size, k, name)
 	if err != nil {
 		return nil, err

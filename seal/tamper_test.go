@@ -225,3 +225,19 @@ func TestDamagedHeaderIsNotNewer(t *testing.T) {
 		}
 	}
 }
+
+// A later version may have other chunks or a longer header, so its objects may have any size.
+func TestNewerObjectOfAnySize(t *testing.T) {
+	k := NewKey().Keys(NewID())
+	sealed := k.Seal("name", make([]byte, 2*ChunkSize))
+	sealed[8]++
+	wrapper := SuiteAES.aead(wrapKey(k, sealed, "name"))
+	copy(sealed[offsetWrapped:], sealOnce(wrapper, nil, make([]byte, KeySize), sealed[:offsetWrapped]))
+
+	for extra := range 2 * tagSize {
+		size := headerSize + chunkSealed + extra
+		if _, err := k.Open("name", sealed[:size]); !errors.Is(err, ErrVersion) {
+			t.Errorf("%d bytes: %v", size, err)
+		}
+	}
+}
