@@ -123,15 +123,15 @@ func (f *Backend) prepare(m mode) error {
 		_, err := f.root.Stat(path)
 		return err
 	})
-	if f.form == layout.Download && m == creating {
-		return layout.ErrDownload
-	}
-
 	isNew, err := f.checkMarker(m)
 	if err != nil {
 		return err
 	}
-	if m == reading || f.form == layout.Download {
+
+	if m == creating && f.form != layout.Native {
+		return f.form.CheckWritable()
+	}
+	if m == reading || f.form != layout.Native {
 		return nil
 	}
 
@@ -174,8 +174,8 @@ func (f *Backend) prepare(m mode) error {
 	return f.sweep()
 }
 
-// checkMarker returns an error if the folder is no backend of this version. isNew means that the marker is missing, and
-// may be created.
+// checkMarker returns an error if the folder is no backend. isNew means that the marker is missing, and may be created.
+// If the marker has an unknown text, checkMarker sets f.form.
 func (f *Backend) checkMarker(m mode) (isNew bool, err error) {
 	marker, err := f.root.ReadFile(layout.Marker)
 
@@ -192,7 +192,7 @@ func (f *Backend) checkMarker(m mode) (isNew bool, err error) {
 	case err != nil:
 		return false, err
 	case string(marker) != layout.Version:
-		return false, fmt.Errorf("this version does not know the layout %.40q", marker)
+		f.form = layout.Unknown
 	}
 	return false, nil
 }

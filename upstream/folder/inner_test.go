@@ -211,6 +211,44 @@ func TestFolderVersion(t *testing.T) {
 	}
 }
 
+// A flipped bit in the marker must not stop a restore. After the marker is deleted, the folder can be changed again.
+func TestDamagedMarker(t *testing.T) {
+	first, dir := newTestFolder(t)
+	put := func(f *Backend) error {
+		_, err := f.Put(t.Context(), "coffer.json", strings.NewReader("{}"), 2, upstream.PutOptions{})
+		return err
+	}
+	marker := filepath.Join(dir, layout.Marker)
+	if err := errors.Join(put(first), os.WriteFile(marker, []byte("coffer folder 3\n"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+
+	damaged, err := Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer damaged.Close()
+	for _, err := range []error{put(damaged), damaged.Delete(t.Context(), "coffer.json")} {
+		if !errors.Is(err, layout.ErrUnknown) {
+			t.Errorf("a change: got %v", err)
+		}
+	}
+	if info, err := damaged.Head(t.Context(), "coffer.json"); err != nil || info.Size != 2 {
+		t.Errorf("a read: got %+v, %v", info, err)
+	}
+
+	if err := os.Remove(marker); err != nil {
+		t.Fatal(err)
+	}
+	mended, err := Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(put(mended), mended.Close()); err != nil {
+		t.Error(err)
+	}
+}
+
 // A marker that is too short is not that of a newer version. Opening the folder writes it again.
 func TestTornMarker(t *testing.T) {
 	_, dir := newTestFolder(t)

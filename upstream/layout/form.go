@@ -18,11 +18,18 @@ const (
 	Native Form = iota
 	// Download is a bucket that another program has copied into a folder. Its files have neither "=" nor a tail.
 	Download
+	// Unknown has another text than Version in its Marker. It is read like Native, because the Marker may only be
+	// damaged. In a later layout, coffer.json stops the reader.
+	Unknown
 )
 
 // ErrDownload means that a caller tried to change a [Download].
 var ErrDownload = errhint.With(errors.New("this folder is a downloaded bucket, so coffer only reads it"),
 	"Add another target for new backups: coffer target add")
+
+// ErrUnknown means that a caller tried to change a folder of the form [Unknown].
+var ErrUnknown = errhint.With(errors.New("this folder has an unknown layout, so coffer only reads it"),
+	"Install a newer coffer. If there is none, the file "+Marker+" at the target is damaged: delete it.")
 
 // Detect returns the form of a folder. It is a [Download] if it has coffer.json under its plain name, and has neither
 // the native file of this object nor the marker. stat returns nil or [fs.ErrNotExist] for a path in the folder. After
@@ -55,10 +62,13 @@ func (f Form) Size(length int64) int64 {
 	return max(length-TailSize, 0)
 }
 
-// CheckWritable returns [ErrDownload] for a downloaded bucket, which coffer must not change.
+// CheckWritable returns [ErrDownload] or [ErrUnknown] for a folder that coffer must not change.
 func (f Form) CheckWritable() error {
-	if f == Download {
+	switch f {
+	case Download:
 		return ErrDownload
+	case Unknown:
+		return ErrUnknown
 	}
 	return nil
 }
