@@ -116,24 +116,39 @@ func importSnapshots(
 	return b.result, err
 }
 
-// all imports each snapshot whose Origin no snapshot here has.
+// byOrigin has the snapshots that are here, by the IDs of their originals.
+type byOrigin map[string][]*snapshot.Snapshot
+
+func (known byOrigin) add(s *snapshot.Snapshot) { known[s.Origin] = append(known[s.Origin], s) }
+
+// copyOf returns the copy of f, or nil. A thief can claim any origin, so a copy must also have the history and the
+// order of f. The snapshots of other programs have no history.
+func (known byOrigin) copyOf(f *foreignSnapshot) *snapshot.Snapshot {
+	for _, s := range known[f.Origin] {
+		if f.History == "" || (s.History == f.History && s.Order().Equal(f.Order())) {
+			return s
+		}
+	}
+	return nil
+}
+
+// all imports each snapshot that has no copy here.
 func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error) {
 	b.publisher, err = b.to.Begin(ctx)
 	if err != nil {
 		return err
 	}
 
-	// known has the copies that are here, by the IDs of their originals.
-	known := make(map[string]*snapshot.Snapshot)
+	known := make(byOrigin)
 	for _, s := range b.publisher.All {
-		known[s.Origin] = s
+		known.add(s)
 	}
 	if err := b.seed(ctx, there, known); err != nil {
 		return err
 	}
 
 	for _, f := range there {
-		if s := known[f.Origin]; s != nil {
+		if s := known.copyOf(f); s != nil {
 			b.result.Present++
 
 			// An earlier import could not read some files that the original has.
@@ -147,7 +162,7 @@ func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error
 		if err != nil {
 			return fmt.Errorf("snapshot of %s: %w", f.Time.Local().Format(time.DateTime), err)
 		}
-		known[f.Origin] = s
+		known.add(s)
 		b.result.Snapshots = append(b.result.Snapshots, s)
 	}
 	return nil
@@ -155,12 +170,12 @@ func (b *importer) all(ctx context.Context, there []*foreignSnapshot) (err error
 
 // seed lets an import continue where an earlier one has ended, without reading the same files again. It compares each
 // imported snapshot that precedes a new one with its original, and remembers the equal files and directories.
-func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known map[string]*snapshot.Snapshot) error {
+func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known byOrigin) error {
 	// For each host and path, newest has the last imported snapshot before the next new one.
 	newest := make(map[string]*foreignSnapshot)
 	for _, f := range there {
 		group := fmt.Sprintf("%q %q", f.Host, f.Path)
-		if known[f.Origin] != nil {
+		if known.copyOf(f) != nil {
 			newest[group] = f
 			continue
 		}
@@ -169,7 +184,7 @@ func (b *importer) seed(ctx context.Context, there []*foreignSnapshot, known map
 		if old == nil {
 			continue
 		}
-		if err := b.reconcile(ctx, &old.top, &known[old.Origin].Root); err != nil {
+		if err := b.reconcile(ctx, &old.top, &known.copyOf(old).Root); err != nil {
 			return err
 		}
 		delete(newest, group)

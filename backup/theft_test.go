@@ -76,3 +76,23 @@ func TestTheftAndBackupWithoutHistory(t *testing.T) {
 		t.Errorf("the machine owns %d copies, want only the honest one", len(own))
 	}
 }
+
+// The thief adds an older backup of another machine, which claims to be a copy of the honest one.
+func TestTheftAndForgedOrigin(t *testing.T) {
+	f, thief, honest, forged := afterTheft(t)
+	p, err := thief.Begin(t.Context())
+	must(t, err)
+	decoy := &snapshot.Snapshot{Time: honest.Time.Add(-day), Root: forged.Root, Origin: honest.Export().Origin}
+	must(t, p.Write(t.Context(), decoy))
+
+	to := f.second(seal.NewKey())
+	to.conf.StateDir = f.conf.StateDir
+	to.reopen()
+	originals, err := f.repo.Originals(t.Context(), false)
+	must(t, err)
+	result, err := Import(t.Context(), f.repo.Catalog, to.repo.Catalog, originals, nil)
+	must(t, err)
+	if own := to.repo.Own(result.Snapshots); len(own) != 1 || result.Present > 0 {
+		t.Errorf("the machine owns %d copies, and %d backups count as copied before", len(own), result.Present)
+	}
+}
