@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/machine"
 	"coffer/seal"
+	"coffer/test/testfiles"
 	"coffer/upstream/folder"
 )
 
@@ -72,5 +74,41 @@ func TestCopyWithOlderKeyIsNotDoubtful(t *testing.T) {
 		if last != original || (doubtful != nil) != tt.doubtful {
 			t.Errorf("%s at %s: the last backup is %s, and the doubtful one is %v", tt.id, tt.time, last.ID, doubtful)
 		}
+	}
+}
+
+// A file does not count as whole if the target has lost a file that may be its log.
+func TestWholeWithLostLog(t *testing.T) {
+	target, source := t.TempDir(), t.TempDir()
+	backend, err := folder.Create(target)
+	testfiles.Must(t, err)
+	defer backend.Close()
+	conf := backup.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID()), CacheDir: t.TempDir()}
+	repo, err := backup.Open(conf)
+	testfiles.Must(t, err)
+
+	testfiles.Write(t, source, "db", "rows")
+	testfiles.Write(t, source, "db-wal", strings.Repeat("more rows", 10000))
+	testfiles.Write(t, source, "db-journal/entry", "a folder is no log")
+	s, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: "s", Path: source})
+	testfiles.Must(t, err)
+
+	whole := func() error {
+		repo, err := backup.Open(conf)
+		testfiles.Must(t, err)
+		in := &History{repoOf: map[*snapshot.Snapshot]*machine.Repository{s: {Repo: repo}}}
+		return Version{Backup: s, Inside: "/db", In: in}.Whole(t.Context())
+	}
+	testfiles.Must(t, whole())
+
+	// The cache still has the directory, so only the content is lost.
+	testfiles.Must(t, os.RemoveAll(filepath.Join(target, "packs")))
+	if err := whole(); !report.IsLost(err) {
+		t.Errorf("without the content: %v", err)
+	}
+
+	conf.CacheDir = ""
+	if err := whole(); !report.IsLost(err) {
+		t.Errorf("without the directory: %v", err)
 	}
 }
