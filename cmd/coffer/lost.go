@@ -39,8 +39,10 @@ func (a *app) restoreLost(ctx context.Context, m *machine.Machine, paths []strin
 	r, err := h.RestoreLost(ctx, o)
 	meter.stop()
 	if errors.Is(err, history.ErrNoLoss) {
-		return hint(err, "To get a deleted file or folder back: coffer restore PATH\n"+
+		// The loss may be in backups that a visit cannot read.
+		err = hint(err, "To get a deleted file or folder back: coffer restore PATH\n"+
 			"To see what has disappeared from a folder: coffer find PATH")
+		return errors.Join(err, a.reportGaps(r.Gaps))
 	}
 	if err != nil {
 		return err

@@ -283,3 +283,16 @@ func TestVisitAsksBeforeCommandOfBackup(t *testing.T) {
 		"load", dump, "--target", owner.path("target"), "--paper-key", owner.home+".key")
 	p.lacksFile("ran")
 }
+
+// With an old paper key, "restore --lost" names the new key, whether it finds a loss or not.
+func TestVisitRestoresLostWithReplacedKey(t *testing.T) {
+	old := withPhotos(t)
+	old.losesAlbum()
+	old.replacesKey()
+
+	p := newVisitor(t)
+	flags := []string{"restore", "--lost", "--target", old.path("target"), "--paper-key", old.path("key")}
+	p.hasGap("This key was replaced today", exitIncomplete, append(flags, "--to", p.path("out"))...)
+	p.hasAlbum("out")
+	p.says("This key was replaced today", exitIncomplete, append(flags, p.path("files/other"))...)
+}

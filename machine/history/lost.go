@@ -76,6 +76,10 @@ type lostPart struct {
 // an error may still have gaps. The error is [ErrNoLoss] if there is nothing to do.
 func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered, error) {
 	done := Recovered{Restored: Restored{Path: o.Path}}
+	if visit := h.Target.Machine.Visit; visit != nil {
+		done.Gaps = slices.Clone(visit.Gaps)
+	}
+
 	var parts []lostPart
 	for _, l := range h.lastLosses(o.Path) {
 		now := h.addInherited(&l)
