@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -32,7 +33,7 @@ type folderPlan struct {
 type targetPlan struct {
 	Name    string // unique
 	Kind    string // shown to the user: "USB disk", "folder", "bucket" or "server"
-	Address string // shown to the user
+	Address string // path or URL; rclone's options in it may contain a password
 	Disk    string // UUID of the file system; "": the target is not on an external disk
 	Network bool   // backups wait while the battery is low or the network is metered
 
@@ -58,7 +59,7 @@ type store interface {
 func planFor(m *machine.Machine) plan {
 	p := plan{stores: make(map[string]store), tasks: upkeep.Tasks(m)}
 	for _, t := range m.Targets() {
-		c := targetPlan{Name: t.Name, Kind: t.Kind(), Address: t.Address(), Disk: t.Disk, Network: t.URL != ""}
+		c := targetPlan{Name: t.Name, Kind: t.Kind(), Address: cmp.Or(t.URL, t.Path), Disk: t.Disk, Network: t.URL != ""}
 		if c.Disk != "" {
 			c.Kind = "USB disk"
 		}

@@ -231,7 +231,7 @@ func (t *target) status() TargetStatus {
 	s := TargetStatus{
 		Name:    t.config.Name,
 		Kind:    t.config.Kind,
-		Address: t.config.Address,
+		Address: config.HideOptions(t.config.Address),
 		Backups: []BackupStatus{},
 		Tasks:   t.taskStatus(),
 	}

@@ -332,11 +332,10 @@ func (t *Target) Kind() string {
 	return "server"
 }
 
-// Address returns the path or URL of the target. It contains no access key. An address of rclone keeps its options,
-// which may contain a password.
+// Address returns the path or URL of the target for output. It contains no access key, and no options of rclone.
 func (t *Target) Address() string {
 	if t.URL != "" {
-		return t.URL
+		return config.HideOptions(t.URL)
 	}
 	return t.Path
 }

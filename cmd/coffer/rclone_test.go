@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -58,4 +59,21 @@ func countingWebDAV(t *testing.T, dir string) (address string, requests *atomic.
 	}))
 	t.Cleanup(front.Close)
 	return front.URL, requests
+}
+
+// No output has rclone's options, because they may contain a password.
+func TestOutputHidesOptions(t *testing.T) {
+	p := ready(t)
+	p.env = []string{"PATH=" + testrclone.Versions(t)[0].Path}
+
+	// rclone fails at once, and repeats the address in its error.
+	shown := p.run(exitTemporary, "target", "add", "rclone:unknown,pass=canary:backups")
+
+	shown += p.run(exitOK, "target", "add", "rclone::alias,remote="+t.TempDir()+",pass=canary:backups")
+	shown += p.run(exitOK, "target", "list")
+	p.startsService()
+	shown += p.run(exitOK, "status", "--json")
+	if strings.Contains(shown, "canary") || strings.Count(shown, "rclone::alias (options hidden)") < 2 {
+		t.Error(shown)
+	}
 }

@@ -64,6 +64,22 @@ var plainRemote = regexp.MustCompile(`^[\pL\pN_.+@][\pL\pN_.+@ -]*:`)
 // can start any program and read any file, as in rclone::sftp,ssh=PROGRAM:PATH.
 func (l Location) HasOptions() bool { return l.Kind == KindRclone && !plainRemote.MatchString(l.Path) }
 
+// remoteName matches the beginning of an address of rclone, up to its options or its path.
+var remoteName = regexp.MustCompile(`^:?[\pL\pN_.+@ -]*`)
+
+// Remote returns the name of an rclone remote without its options, such as "nas" or ":sftp".
+func (l Location) Remote() string { return remoteName.FindString(l.Path) }
+
+// HideOptions returns the path or URL of a target for output. It leaves out rclone's options, because they may contain
+// a password. Different targets may then have the same result.
+func HideOptions(address string) string {
+	at, err := ParseURL(address)
+	if err != nil || !at.HasOptions() {
+		return address
+	}
+	return "rclone:" + at.Remote() + " (options hidden)"
+}
+
 // Location parses the address of t.
 func (t *Target) Location() (Location, error) {
 	if t.URL == "" {

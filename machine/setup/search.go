@@ -251,7 +251,7 @@ func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps
 // HowToOpen says how to get the backups of t, which the machine does not have as a target.
 func (r *Recovery) HowToOpen(t config.Target) string {
 	address := "PLACE"
-	if t.URL != "" {
+	if at, _ := t.Location(); t.URL != "" && !at.HasOptions() {
 		address = human.ShellWord(t.URL)
 	}
 	if r.visit {

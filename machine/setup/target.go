@@ -44,8 +44,12 @@ func NewTarget(address string) (config.Target, error) {
 			return config.Target{}, err
 		}
 		name := filepath.Base(strings.TrimSuffix(at.Path, "/"))
-		if at.Kind == config.KindS3 {
+		switch {
+		case at.Kind == config.KindS3:
 			name = at.Bucket
+		case at.HasOptions():
+			// The end of the address may include an option with a password.
+			name = at.Remote()
 		}
 		return config.Target{Name: targetName(name), URL: address}, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -95,8 +96,11 @@ func Rclone(remote string, limits *limit.Limits) Connect {
 		cmd := exec.Command("rclone", "serve", "sftp", "--stdio", "--vfs-cache-mode=off",
 			"--dir-cache-time="+listingAge.String(), "--", remote)
 
-		neverRefused := func(string) error { return nil }
-		return start(cmd, limits, `Install rclone, and set up the remote with "rclone config".`, neverRefused)
+		// rclone quotes the remote in its errors, and the options in it may contain a password.
+		withoutRemote := func(said string) error {
+			return tail(strings.ReplaceAll(said, strconv.Quote(remote), "the remote")).unavailable()
+		}
+		return start(cmd, limits, `Install rclone, and set up the remote with "rclone config".`, withoutRemote)
 	}
 }
 
@@ -107,10 +111,10 @@ const stopTime = 2 * time.Second
 type program struct {
 	io.Reader // its output
 
-	cmd         *exec.Cmd
-	input       io.WriteCloser
-	stderr      tail                    // the end of its standard error
-	findRefusal func(said string) error // finds a lasting failure in that text, or returns nil
+	cmd     *exec.Cmd
+	input   io.WriteCloser
+	stderr  tail                    // the end of its standard error
+	explain func(said string) error // turns that text into an error; a nil result means the default
 
 	ctx    context.Context // done when the program is closed
 	cancel context.CancelFunc
@@ -150,18 +154,18 @@ func (p *program) stop() error {
 		return nil
 	}
 
-	if err := p.findRefusal(string(p.stderr)); err != nil {
+	if err := p.explain(string(p.stderr)); err != nil {
 		return err
 	}
-	return fmt.Errorf("%w: %s", upstream.ErrUnavailable, p.stderr.lastWords())
+	return p.stderr.unavailable()
 }
 
 // start starts cmd, and returns a connection to its input and output. installHint is the hint if the program is
-// missing. findRefusal finds a lasting failure in its standard error; see [program.stop].
+// missing. explain may turn its standard error into an error; see [program.stop].
 func start(
-	cmd *exec.Cmd, limits *limit.Limits, installHint string, findRefusal func(said string) error,
+	cmd *exec.Cmd, limits *limit.Limits, installHint string, explain func(said string) error,
 ) (io.ReadWriteCloser, error) {
-	p := &program{cmd: cmd, findRefusal: findRefusal, limits: limits, buffer: make([]byte, 64<<10)}
+	p := &program{cmd: cmd, explain: explain, limits: limits, buffer: make([]byte, 64<<10)}
 	cmd.Stderr = &p.stderr
 	cmd.WaitDelay = stopTime
 
@@ -189,6 +193,11 @@ func (t *tail) Write(p []byte) (int, error) {
 	*t = append(*t, p...)
 	*t = (*t)[max(0, len(*t)-4<<10):]
 	return len(p), nil
+}
+
+// unavailable returns an [upstream.ErrUnavailable] with the end of t as its reason.
+func (t tail) unavailable() error {
+	return fmt.Errorf("%w: %s", upstream.ErrUnavailable, t.lastWords())
 }
 
 // lastWords returns the last 500 bytes as one line. It replaces control characters with spaces, because a server can
