@@ -90,7 +90,11 @@ func (a *app) showKey(m *machine.Machine) error {
 	if err != nil {
 		return err
 	}
-	return sheet.RecordKeyAlone(m.Settings.StateDir, key)
+
+	if err := sheet.RecordKeyAlone(m.Settings.StateDir, key); err != nil {
+		return err
+	}
+	return addPaperWay(m)
 }
 
 // writeKeyPage writes the page with the key to a new PDF file.
@@ -114,6 +118,10 @@ func (a *app) writeKeyPage(m *machine.Machine, output string) error {
 	if err := sheet.RecordKey(m.Settings.StateDir, page.facts); err != nil {
 		return err
 	}
+	if err := addPaperWay(m); err != nil {
+		return err
+	}
+
 	a.done("%s opens everything. Print it, then delete the file.", output)
 	if gaps := page.unprintableNote(); gaps != "" {
 		a.printText("  %s", gaps)
@@ -139,6 +147,10 @@ func (a *app) keyTry(ctx context.Context, m *machine.Machine, file string) (err 
 	if err := sheet.RecordKeyAlone(m.Settings.StateDir, own[0]); err != nil {
 		return err
 	}
+	if err := addPaperWay(m); err != nil {
+		return err
+	}
+
 	a.done("Correct.")
 	if file == "" {
 		a.warn(sheet.Findings(m))

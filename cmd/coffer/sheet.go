@@ -275,12 +275,8 @@ func (a *app) renewKeyPage(
 	if err := sheet.RecordKey(m.Settings.StateDir, page.facts); err != nil {
 		return "", err
 	}
-
-	// The next backup tells the targets.
-	if !m.Ring.Profile().Has(keyring.MethodPaper) {
-		if err := m.Ring.Add(keyring.Method{Kind: keyring.MethodPaper, Since: now()}); err != nil {
-			return "", err
-		}
+	if err := addPaperWay(m); err != nil {
+		return "", err
 	}
 
 	a.done("Your recovery sheet is ready. Keep it away from this computer.")
@@ -288,6 +284,14 @@ func (a *app) renewKeyPage(
 		a.printText("  The old sheet still opens your backups. Destroy it.")
 	}
 	return "", nil
+}
+
+// addPaperWay adds the paper key to the ways that open the backups. The next backup tells the targets.
+func addPaperWay(m *machine.Machine) error {
+	if m.Ring.Profile().Has(keyring.MethodPaper) {
+		return nil
+	}
+	return m.Ring.Add(keyring.Method{Kind: keyring.MethodPaper, Since: now()})
 }
 
 // giveCardPage lets the owner print the page with card, or write it by hand. It returns "" when the paper is confirmed

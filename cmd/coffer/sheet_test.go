@@ -451,3 +451,21 @@ func TestSheetIsNotSkipped(t *testing.T) {
 		t.Errorf("the backup has %.40q", got)
 	}
 }
+
+// On a machine with only a password, "key list" names the paper key after each command that records it.
+func TestRecordedKeyIsListed(t *testing.T) {
+	for _, args := range [][]string{{"print", "--show"}, {"print", "--output"}, {"try", "--paper-key"}} {
+		p := withPassword(t)
+		dir := t.TempDir()
+		switch args[1] {
+		case "--output":
+			args = append(args, filepath.Join(dir, "key.pdf"))
+		case "--paper-key":
+			testfiles.Write(t, dir, "key", keyring.PaperText(p.ring().Own[0]))
+			args = append(args, filepath.Join(dir, "key"))
+		}
+
+		p.run(exitOK, append([]string{"key"}, args...)...)
+		p.says(`"paper"`, exitOK, "key", "list", "--json")
+	}
+}
