@@ -85,9 +85,11 @@ func (a *app) addPing(ctx context.Context, m *machine.Machine, args []string, fi
 	if err != nil {
 		return err
 	}
-	if len(folders) != 1 {
+	if len(args) == 0 && len(folders) > 1 {
 		return hint(usagef("for which folder?"), "coffer notify ping FOLDER")
 	}
+
+	// The named folder comes before the folders inside it.
 	name := folders[0].Name
 
 	address, err := a.readAddress(ctx, file, "https://hc-ping.com/UUID")

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"coffer/internal/config"
 )
 
 // An address is saved only after a good test, reaches the running service, and is never shown.
@@ -49,5 +51,23 @@ func TestNotifyCommand(t *testing.T) {
 
 	if shown += p.Read(".config/coffer/coffer.toml"); strings.Contains(shown, "canary") {
 		t.Error(shown)
+	}
+}
+
+// A folder can get a monitor, even if another folder of the settings is inside it.
+func TestPingOfOuterFolder(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+	p := ready(t)
+	p.write("Photos/url", server.URL)
+	p.check(config.Edit(p.path(".config/coffer/coffer.toml"), func(u *config.User) {
+		u.Folders = append(u.Folders, config.Folder{Path: "~/Photos"})
+	}))
+
+	ping := []string{"notify", "ping", "--url-file", p.path("Photos/url")}
+	p.says("which folder?", exitUsage, ping...)
+	p.says("when ~ is backed up", exitOK, append(ping, p.home)...)
+	if folders := p.settings().Folders; folders[0].PingFile == "" || folders[1].PingFile != "" {
+		t.Errorf("the folders are %+v", folders)
 	}
 }
