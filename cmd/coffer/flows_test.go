@@ -959,6 +959,7 @@ func TestForgetAtOneTarget(t *testing.T) {
 		}
 		id := backups()[1].ID
 		p.run(exitOK, "forget", id)
+		p.run(exitUsage, "forget", "--undo", "--dry-run", id)
 		if n := len(backups()); n != 1 {
 			t.Errorf("%s has %d backups, want 1", name, n)
 		}

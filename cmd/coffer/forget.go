@@ -61,6 +61,7 @@ If a target is full, --now also names the backups whose deletion frees most.`,
 	cmd.Flags().BoolVar(&f.oldKey, "old-key", false, "delete the backups that the new key has replaced")
 	cmd.Flags().BoolVar(&f.yes, "yes", false, "with --old-key: ask nothing")
 	cmd.MarkFlagsMutuallyExclusive("old-key", "undo")
+	cmd.MarkFlagsMutuallyExclusive("dry-run", "undo")
 	return cmd
 }
 
