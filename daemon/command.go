@@ -41,7 +41,7 @@ func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
 		if err != nil {
 			f.after()
 			return nil, errhint.With(fmt.Errorf("the command before the backup failed: %w", err),
-				"try it: "+f.config.Before)
+				`Check the setting "before": coffer config edit`)
 		}
 	}
 

@@ -606,6 +606,24 @@ func TestCommandsOnce(t *testing.T) {
 	})
 }
 
+// No problem repeats a command that has failed, because it may contain a password.
+func TestProblemsHideCommands(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		wiki := testFolder("wiki")
+		wiki.Before = "stop -pcanary"
+		wiki.After = "start -pcanary"
+		fail := func(context.Context, string, string) error { return errors.New("exit status 1") }
+		b := begin(t, state, func(_ bench, c *setup) { c.shell = fail }, wiki)
+		time.Sleep(2 * time.Hour)
+
+		problems := fmt.Sprintf("%+v", b.Status().Problems)
+		namesBoth := strings.Contains(problems, `"before"`) && strings.Contains(problems, `"after"`)
+		if !namesBoth || strings.Contains(problems, "canary") {
+			t.Error(problems)
+		}
+	})
+}
+
 // TestStuck: a network share hangs, so the backup never ends. The user is told after a day.
 func TestStuck(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {

@@ -291,7 +291,7 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 			Folder:  f.Name,
 			General: "the command after a backup failed",
 			Text:    fmt.Sprintf("The command after the backup of %s failed: %s.", f.Name, f.afterError),
-			Hint:    "Run it: " + f.settings.After,
+			Hint:    `Run it by hand. It is in the setting "after": coffer config edit`,
 		})
 	}
 	if f.Unreadable > 0 {

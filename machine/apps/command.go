@@ -22,16 +22,13 @@ import (
 const stopTime = 10 * time.Second
 
 // RunShell runs a command line from the settings in a shell, for at most an hour. If username is empty, the command
-// runs as the current user.
+// runs as the current user. The error does not repeat the line, because the line may contain a password.
 func RunShell(ctx context.Context, username, line string) error {
 	args := []string{"/bin/sh", "-c", line}
 	if runtime.GOOS == "windows" {
 		args = []string{"cmd.exe", "/c", line}
 	}
-	if err := run(ctx, username, args, nil, io.Discard); err != nil {
-		return fmt.Errorf("%s: %w", line, err)
-	}
-	return nil
+	return run(ctx, username, args, nil, io.Discard)
 }
 
 // ErrNoOutput means that the command whose output is backed up has failed.
@@ -96,6 +93,9 @@ func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, er
 	// systemd sets this variable for the processes of a service.
 	if os.Getenv("INVOCATION_ID") != "" {
 		wrapped := []string{"systemd-run", "--quiet", "--pipe", "--wait", "--collect"}
+
+		// The journal shows the description. Its default is the command line, which may contain a password.
+		wrapped = append(wrapped, "--description=Command from coffer's settings")
 		if os.Geteuid() != 0 {
 			wrapped = append(wrapped, "--user")
 		}

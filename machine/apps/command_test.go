@@ -17,3 +17,12 @@ func TestCommandOfOtherUser(t *testing.T) {
 		t.Error("the command gets the secret key")
 	}
 }
+
+// The error of a command line does not repeat the line, which may contain a password.
+func TestErrorHidesLine(t *testing.T) {
+	t.Setenv("INVOCATION_ID", "")
+	err := RunShell(t.Context(), "", "echo canary && exit 3")
+	if err == nil || err.Error() != "exit status 3" {
+		t.Errorf("got %v", err)
+	}
+}
