@@ -50,7 +50,7 @@ func All(ctx context.Context, m *machine.Machine) []machine.Finding {
 	f.Findings = append(f.Findings, Rounds(m)...)
 	f.secrets()
 	f.room()
-	f.swap()
+	f.swap("/proc/swaps")
 	return f.Findings
 }
 

@@ -3,7 +3,9 @@ package checkup
 import (
 	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -86,16 +88,21 @@ func realPath(path string) string {
 	return path
 }
 
-// swap warns if swap is not encrypted, because the kernel may write the key there.
-func (f *findings) swap() {
+// swap warns if swap is not encrypted, because the kernel may write the key there. The file list has the format of
+// /proc/swaps.
+func (f *findings) swap(list string) {
 	if runtime.GOOS == "windows" { // BitLocker encrypts the swap file with the disk
 		return
 	}
-	var unencrypted []string
-	if b, err := os.ReadFile("/proc/swaps"); err == nil {
-		unencrypted = unencryptedSwaps(b)
+
+	// The file does not exist on macOS, which encrypts its swap, or if Linux was built without swap.
+	b, err := os.ReadFile(list)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		f.Warn("memory", "", "coffer cannot tell whether swap is encrypted: %v", err)
+		return
 	}
-	if len(unencrypted) > 0 {
+
+	if unencrypted := unencryptedSwaps(b); len(unencrypted) > 0 {
 		f.Warn("memory", "encrypt it, or use zram: sudo swapoff "+unencrypted[0], "swap that may not be encrypted: %s",
 			strings.Join(unencrypted, " "))
 	} else {

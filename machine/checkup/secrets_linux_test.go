@@ -43,3 +43,12 @@ func TestUnencryptedSwaps(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+// If the list of swap areas is unreadable, the check gets no tick.
+func TestUnreadableSwaps(t *testing.T) {
+	var f findings
+	f.swap(t.TempDir())
+	if len(f.Findings) != 1 || f.Findings[0].State != "warning" {
+		t.Errorf("got %+v", f.Findings)
+	}
+}
