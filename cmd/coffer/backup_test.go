@@ -1,0 +1,22 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"coffer/backup/report"
+	"coffer/test/testfiles"
+)
+
+// A backup names its warnings once for all targets, and only the first file of each kind.
+func TestBackupShowsWarnings(t *testing.T) {
+	const changed = "changed while it was read"
+	r := &report.Report{Warnings: []report.FileError{{Path: "/vm/a.img", Err: changed}, {Path: "/vm/b.img", Err: changed}}}
+
+	var shown strings.Builder
+	a := &app{out: &shown, err: &shown}
+	testfiles.Must(t, a.reportBackups([]saved{{Target: "one", Report: r}, {Target: "two", Report: r}}))
+	if strings.Count(shown.String(), "! /vm/a.img and 1 more: "+changed+"\n") != 1 {
+		t.Error(shown.String())
+	}
+}
