@@ -1,10 +1,13 @@
 package apps
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -171,5 +174,33 @@ func TestCommandOfService(t *testing.T) {
 	testfiles.Must(t, err)
 	if !strings.HasSuffix(cmd.String(), " --uid=shop -- sh -c echo $$HOME") {
 		t.Errorf("the service runs %s", cmd)
+	}
+}
+
+// If the service cancels a command, it stops the unit of this command.
+func TestCancelStopsUnit(t *testing.T) {
+	bin := t.TempDir()
+	testuser.Shell(t, bin, `
+		printf '#!/bin/sh\nexec sleep 600\n' > systemd-run
+		printf '#!/bin/sh\necho "$@" > "$0.args"\n' > systemctl
+		chmod +x systemd-run systemctl`)
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	t.Setenv("INVOCATION_ID", "1")
+
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	cmd, err := prepare(ctx, "", []string{"true"})
+	testfiles.Must(t, err)
+	testfiles.Must(t, cmd.Start())
+	cancel()
+	if cmd.Wait() == nil {
+		t.Error("the cancelled command has succeeded")
+	}
+
+	stopped, err := os.ReadFile(filepath.Join(bin, "systemctl.args"))
+	testfiles.Must(t, err)
+	unit := regexp.MustCompile(`--unit=(\S+)`).FindStringSubmatch(cmd.String())
+	if unit == nil || !strings.HasSuffix(string(stopped), " stop "+unit[1]+"\n") {
+		t.Errorf("after %s, systemctl gets %s", cmd, stopped)
 	}
 }

@@ -3,6 +3,7 @@ package apps
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -88,31 +89,60 @@ func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, er
 		username = ""
 	}
 
-	var env []string // nil: that of this process
-
 	// systemd sets this variable for the processes of a service.
 	if os.Getenv("INVOCATION_ID") != "" {
-		wrapped := []string{"systemd-run", "--quiet", "--pipe", "--wait", "--collect"}
+		return prepareUnit(ctx, username, args)
+	}
 
-		// The journal shows the description. Its default is the command line, which may contain a password.
-		wrapped = append(wrapped, "--description=Command from coffer's settings")
-		if os.Geteuid() != 0 {
-			wrapped = append(wrapped, "--user")
-		}
-		if username != "" {
-			wrapped = append(wrapped, "--uid="+username)
-		}
-		wrapped = append(wrapped, "--", args[0])
-		for _, arg := range args[1:] {
-			wrapped = append(wrapped, strings.ReplaceAll(arg, "$", "$$")) // otherwise, systemd replaces variables
-		}
-		args = wrapped
-	} else if username != "" {
+	var env []string // nil: that of this process
+	if username != "" {
 		// Without setsid, this user could take over the command, and type into root's terminal.
 		args = append([]string{"setsid", "-w", "runuser", "-u", username, "--"}, args...)
 		env = []string{"PATH=" + os.Getenv("PATH")} // this process may have access keys in its environment
 	}
+	return stoppable(ctx, args, env)
+}
 
+// prepareUnit is [prepare] for the service. When ctx is done, the command stops its unit, and waits for this.
+func prepareUnit(ctx context.Context, username string, args []string) (*exec.Cmd, error) {
+	unit := "coffer-command-" + rand.Text()
+	manager := "--system"
+	if os.Geteuid() != 0 {
+		manager = "--user"
+	}
+
+	wrapped := []string{
+		"systemd-run", manager, "--quiet", "--pipe", "--wait", "--collect", "--unit=" + unit,
+		"--property=TimeoutStopSec=" + stopTime.String(),
+
+		// The journal shows the description. Its default is the command line, which may contain a password.
+		"--description=Command from coffer's settings",
+	}
+	if username != "" {
+		wrapped = append(wrapped, "--uid="+username)
+	}
+	wrapped = append(wrapped, "--", args[0])
+	for _, arg := range args[1:] {
+		wrapped = append(wrapped, strings.ReplaceAll(arg, "$", "$$")) // otherwise, systemd replaces variables
+	}
+
+	cmd, err := stoppable(ctx, wrapped, nil)
+	if err != nil {
+		return nil, err
+	}
+
+	// systemd-run passes no signal on to its unit.
+	cmd.Cancel = func() error {
+		signalErr := cmd.Process.Signal(syscall.SIGTERM)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*stopTime)
+		defer cancel()
+		return errors.Join(signalErr, exec.CommandContext(ctx, "systemctl", manager, "stop", unit).Run())
+	}
+	return cmd, nil
+}
+
+// stoppable returns a command that gets SIGTERM when ctx is done, and is killed after stopTime.
+func stoppable(ctx context.Context, args, env []string) (*exec.Cmd, error) {
 	path, err := exec.LookPath(args[0])
 	if err != nil {
 		return nil, err
