@@ -212,13 +212,16 @@ func savedAt(st *Status, folder string, now time.Time) (at time.Time, ok bool) {
 }
 
 // upToDate returns whether the folder is saved, except for busy files and the changes of the last minutes. Changes that
-// wait for a schedule do not count either. If the target is not here, no change may wait.
+// wait for a schedule do not count either. If the target is not here, no change may wait. If it is held, no scan may
+// wait, because only the scan can tell whether files have changed.
 func (b *BackupStatus) upToDate(here bool, now time.Time) bool {
 	switch {
 	case b.Saved.IsZero() || b.Failures > 0:
 		return false
 	case !here:
 		return b.Waiting == 0 && b.Changed.IsZero()
+	case b.Reason == "held" && b.Waiting < 0:
+		return false
 	}
 	return b.Changed.IsZero() || now.Before(b.overdue) || b.Reason == "schedule"
 }

@@ -158,6 +158,32 @@ func TestOverdueChangesArePending(t *testing.T) {
 	})
 }
 
+// While the only target is held, nothing tells whether a folder without events has changed.
+func TestHeldScanIsPending(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		var hold atomic.Value
+		hold.Store("")
+		remote := func(_ bench, c *setup) {
+			c.targets[0].Network = true
+			c.hold = func(context.Context, config.Power) string { return hold.Load().(string) }
+		}
+		b := begin(t, state, remote, testFolder("docs"))
+		time.Sleep(10 * time.Minute)
+
+		hold.Store("metered network")
+		time.Sleep(2 * time.Hour)
+		wantHeadline(t, b, "waiting", "Backups wait: metered network.")
+
+		b.stop()
+		b = begin(t, state, remote, testFolder("docs"))
+		wantLevel(t, b, Pending)
+
+		hold.Store("")
+		time.Sleep(time.Minute)
+		wantLevel(t, b, Good)
+	})
+}
+
 // On Windows, a mail program locks its files all day. That gives no tick, but it is no reason for an alarm either.
 func TestLockedFilesArePending(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
