@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"path"
+	"reflect"
 	"runtime"
 	"slices"
 	"time"
@@ -386,10 +387,6 @@ func (d *Daemon) watchProblems() error {
 // tellProblems tells the user which problems have begun, ended or lasted since the last call.
 func (d *Daemon) tellProblems(st *Status) {
 	news, changed := d.state.updateProblems(d.problems(st, time.Now().Round(0)), d.clock(), d.Machine().Settings.Notify)
-	if changed || d.state.failed() != nil {
-		d.state.save()
-	}
-
 	for _, change := range []notify.Change{notify.Began, notify.Solved, notify.Reminder} {
 		about := news[change]
 		if len(about) == 0 {
@@ -408,6 +405,12 @@ func (d *Daemon) tellProblems(st *Status) {
 			})
 		}
 		d.config.tell(d.notifier, d.ctx, d.Machine().Settings, notify.Notice{Change: change, Problems: about})
+	}
+
+	// Save last, so that a problem that counts as told is stored together with its unsent messages.
+	d.state.read(func(c *contents) { changed = changed || !reflect.DeepEqual(c.Unsent, d.notifier.Unsent()) })
+	if changed || d.state.failed() != nil {
+		d.state.save()
 	}
 }
 

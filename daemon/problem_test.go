@@ -1,10 +1,15 @@
 package daemon
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"coffer/internal/config"
+	"coffer/internal/notify"
 )
 
 // A full disk is one problem, also if a small folder still fits. The text says whether another target has everything.
@@ -58,5 +63,56 @@ func TestProblemThatReturns(t *testing.T) {
 		if messages != want {
 			t.Errorf("urgent %t: %d messages, want %d", urgent, messages, want)
 		}
+	}
+}
+
+// receiver returns the settings of a channel whose server answers with status, and the number of its requests.
+func receiver(t *testing.T, status int) (hook config.NotifyWebhook, requests *atomic.Int32) {
+	requests = new(atomic.Int32)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		requests.Add(1)
+		w.WriteHeader(status)
+	}))
+	t.Cleanup(server.Close)
+
+	hook.URLFile = filepath.Join(t.TempDir(), "address")
+	write(t, hook.URLFile, server.URL)
+	return hook, requests
+}
+
+// A mass deletion has no reminders. Each channel gets its one message, even if the service stops while the channel is
+// offline.
+func TestUnsentMessageSurvivesRestart(t *testing.T) {
+	webhook, _ := receiver(t, http.StatusServiceUnavailable)
+	ntfy, atNtfy := receiver(t, http.StatusOK)
+	state := t.TempDir()
+
+	// run runs a service until it has told the problem, and only this number of messages is left.
+	run := func(unsent int) {
+		b := begin(t, state, func(_ bench, c *setup) {
+			c.tell = (*notify.Notifier).Tell
+			c.Machine.Settings.Notify.Webhook = webhook
+			c.Machine.Settings.Notify.Ntfy = ntfy
+			c.Problems = func() []Problem { return []Problem{{Kind: "loss", Urgent: true, Once: true}} }
+		})
+		defer b.stop()
+
+		st := b.Status()
+		b.tellProblems(&st)
+		for end := time.Now().Add(time.Minute); len(b.notifier.Unsent()) != unsent; time.Sleep(time.Millisecond) {
+			if time.Now().After(end) {
+				t.Fatalf("unsent: %+v", b.notifier.Unsent())
+			}
+		}
+	}
+
+	run(1)
+	run(1)
+
+	webhook, atWebhook := receiver(t, http.StatusOK)
+	run(0)
+	run(0)
+	if atWebhook.Load() != 1 || atNtfy.Load() != 1 {
+		t.Errorf("the webhook got %d messages, and ntfy %d; want 1 each", atWebhook.Load(), atNtfy.Load())
 	}
 }

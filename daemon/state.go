@@ -16,6 +16,7 @@ import (
 
 	"coffer/backup/report"
 	"coffer/internal/durable"
+	"coffer/internal/notify"
 )
 
 // backupRecord is the part of the state file about one folder at one target.
@@ -45,6 +46,7 @@ type contents struct {
 	Targets  map[string]*targetRecord `json:"targets"`
 	Problems map[string]problemRecord `json:"problems,omitempty"`
 	Owed     map[string]owedCommand   `json:"owed,omitempty"` // by folder
+	Unsent   []notify.Unsent          `json:"unsent,omitempty"`
 }
 
 // targetRecord is the part of the state file about one target.
@@ -84,6 +86,7 @@ func (d *Daemon) loadState() {
 	c := contents{Targets: make(map[string]*targetRecord), Problems: old.Problems, Owed: make(map[string]owedCommand)}
 	maps.Copy(c.Targets, old.Targets)
 	maps.Copy(c.Owed, old.Owed)
+	c.Unsent = old.Unsent
 	d.state = &state{file: file, log: d.log, stamp: d.stamp, contents: c}
 
 	// Choose the epoch so that [Daemon.clock] continues from its recorded value, plus the time since it was recorded.
@@ -158,11 +161,12 @@ func (s *state) write() {
 }
 
 // stamp copies the values that change all the time into c, before each write of the state file: the clock, the pause,
-// and the free space and last presence of each disk.
+// the unsent messages, and the free space and last presence of each disk.
 func (d *Daemon) stamp(c *contents) {
 	c.Written = d.config.clocks()
 	c.Clock = d.clock()
 	c.Pause = time.Duration(d.pauseEnd.Load())
+	c.Unsent = d.notifier.Unsent()
 	for _, t := range d.current.Load().targets {
 		t.updateDiskRecord(c.target(t.config.Name))
 	}

@@ -25,6 +25,10 @@ const (
 	timeout   = 30 * time.Second // for one attempt
 	pingPause = 5 * time.Minute  // between the pings of a folder, because busy folders are saved very often
 	pingLife  = time.Hour        // a later ping would say nothing about the machine
+
+	// resendLife is the age up to which a message is sent after a restart. So the messages for a broken channel do not
+	// pile up.
+	resendLife = 7 * 24 * time.Hour
 )
 
 // retries are the delays before a message is sent again, varied by up to a quarter. If it cannot be sent after the last
@@ -175,6 +179,13 @@ type Notifier struct {
 	mu     sync.Mutex
 	last   map[string]chan struct{} // by channel; closed when its last message is sent or given up
 	pinged map[string]sentPing      // by folder
+	unsent []*Unsent                // the oldest first
+}
+
+// Unsent is a message that a channel has not accepted yet.
+type Unsent struct {
+	Channel string  `json:"channel"`
+	Message Message `json:"message"`
 }
 
 // sentPing is the last ping of a folder.
@@ -201,22 +212,66 @@ func (n *Notifier) Tell(ctx context.Context, u *config.User, notice Notice) {
 		if notice.Change == News && ch.name != "desktop" {
 			continue
 		}
-
-		// Each message waits until the previous message of its channel is sent or given up.
-		before := n.last[ch.name]
-		done := make(chan struct{})
-		n.last[ch.name] = done
-		go func() {
-			defer close(done)
-			if before != nil {
-				<-before
-			}
-			err := tryRepeatedly(ctx, retries, func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) })
-			if err != nil && ctx.Err() == nil {
-				n.log.Warn("notification given up", zap.String("channel", ch.name), zap.Error(err))
-			}
-		}()
+		n.enqueue(ctx, u, ch, m)
 	}
+}
+
+// Unsent returns the messages that are neither sent nor given up, including those whose context has ended. It leaves
+// out [News], which is soon out of date.
+func (n *Notifier) Unsent() (all []Unsent) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, entry := range n.unsent {
+		if entry.Message.Event != string(News) {
+			all = append(all, *entry)
+		}
+	}
+	return all
+}
+
+// Resend sends the messages that [Notifier.Unsent] has returned before a restart, each only to its channel. It drops
+// messages that are older than a week, or whose channel is off now.
+func (n *Notifier) Resend(ctx context.Context, u *config.User, all []Unsent) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+
+	on := channels(&u.Notify)
+	for _, entry := range all {
+		i := slices.IndexFunc(on, func(ch channel) bool { return ch.name == entry.Channel })
+		if i < 0 || time.Since(entry.Message.Time) > resendLife {
+			n.log.Warn("notification given up", zap.String("channel", entry.Channel))
+			continue
+		}
+		n.enqueue(ctx, u, on[i], entry.Message)
+	}
+}
+
+// enqueue sends m in the background, after the previous message of the channel is sent or given up. The caller holds
+// mu.
+func (n *Notifier) enqueue(ctx context.Context, u *config.User, ch channel, m Message) {
+	entry := &Unsent{Channel: ch.name, Message: m}
+	n.unsent = append(n.unsent, entry)
+	before := n.last[ch.name]
+	done := make(chan struct{})
+	n.last[ch.name] = done
+
+	go func() {
+		defer close(done)
+		if before != nil {
+			<-before
+		}
+		err := tryRepeatedly(ctx, retries, func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) })
+		if err != nil && ctx.Err() != nil {
+			return // it stays unsent
+		}
+		if err != nil {
+			n.log.Warn("notification given up", zap.String("channel", ch.name), zap.Error(err))
+		}
+
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.unsent = slices.DeleteFunc(n.unsent, func(other *Unsent) bool { return other == entry })
+	}()
 }
 
 // Ping tells the dead man's switch of a folder, if it has one, that the folder is saved. If failed is set, it calls the

@@ -238,3 +238,19 @@ func TestReadableText(t *testing.T) {
 		t.Errorf("Gotify got %+v, %v", m, err)
 	}
 }
+
+// After a restart, old messages and those for a channel that is off are dropped.
+func TestResend(t *testing.T) {
+	url, got := server(t, 200)
+	n, _ := begin(t)
+	now := time.Now()
+
+	n.Resend(t.Context(), user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url)}}), []Unsent{
+		{Channel: "webhook", Message: Message{Text: "old", Time: now.Add(-2 * resendLife)}},
+		{Channel: "mail", Message: Message{Text: "off", Time: now}},
+		{Channel: "webhook", Message: Message{Text: "recent", Time: now}},
+	})
+	if r := receive(t, got); !strings.Contains(string(r.body), "recent") {
+		t.Errorf("got %s", r.body)
+	}
+}
