@@ -20,10 +20,12 @@ type commands struct {
 	users int
 }
 
+func (f *folder) hasCommands() bool { return f.config.Before != "" || f.config.After != "" }
+
 // prepare runs the command Before, unless it ran for another backup that is still running. Call finish when the backup
 // has ended. The finish of the last running backup runs the command After.
 func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
-	if f.config.Before == "" && f.config.After == "" {
+	if !f.hasCommands() {
 		return func() {}, nil
 	}
 

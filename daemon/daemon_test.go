@@ -624,6 +624,45 @@ func TestProblemsHideCommands(t *testing.T) {
 	})
 }
 
+// slowToStop takes half a minute for each backup, even if it is told to stop.
+type slowToStop struct{ quietStore }
+
+func (*slowToStop) Backup(
+	context.Context, config.Folder, backup.BackupOptions,
+) (*snapshot.Snapshot, report.Report, error) {
+	time.Sleep(30 * time.Second)
+	return new(snapshot.Snapshot), report.Report{}, nil
+}
+
+// The settings of a folder change during its backups. The slower old backup must not start the app while a new one
+// reads its files.
+func TestCommandsAcrossReload(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		wiki := testFolder("wiki")
+		wiki.Before = "stop"
+		wiki.After = "start"
+		ran := new(told)
+		b := begin(t, state, func(b bench, c *setup) {
+			c.targets = append(c.targets, targetPlan{Name: "usb", Kind: "bucket"})
+			c.stores["usb"] = new(slowToStop)
+			b.home.takes["wiki"] = time.Minute
+			c.shell = func(_ context.Context, _, command string) error {
+				ran.mu.Lock()
+				defer ran.mu.Unlock()
+				ran.all = append(ran.all, command)
+				return nil
+			}
+		}, wiki)
+		time.Sleep(10 * time.Second)
+
+		wiki.Quiet *= 2
+		b.setup.folders = []folderPlan{wiki}
+		b.Use(b.Machine())
+		time.Sleep(10 * time.Minute)
+		ran.want(t, "stop", "start", "stop", "start")
+	})
+}
+
 // TestStuck: a network share hangs, so the backup never ends. The user is told after a day.
 func TestStuck(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
