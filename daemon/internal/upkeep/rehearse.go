@@ -171,7 +171,11 @@ func (k keeper) rehearseFolder(
 	}
 
 	for _, x := range samples {
-		if err := compare(filepath.Join(o.To, x.name), filepath.Join(s.TopDir(), x.name), x.entry); err != nil {
+		err := compare(filepath.Join(o.To, x.name), filepath.Join(s.TopDir(), x.name), x.entry)
+		switch {
+		case errors.Is(err, errOriginal):
+			k.log.Warn("rehearsal", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
+		case err != nil:
 			bad++
 			k.log.Error("rehearsal", zap.String("folder", s.Source), zap.String("file", x.name), zap.Error(err))
 		}
@@ -220,7 +224,11 @@ func randomFile(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (s
 	}
 }
 
+// errOriginal means that reading a file on this machine has failed. This says nothing about its backup.
+var errOriginal = errors.New("the original cannot be read")
+
 // compare returns an error if a restored file differs from the backup, or from an original that has not changed since.
+// If reading the original fails, the error is errOriginal.
 func compare(restored, original string, e snapshot.Entry) error {
 	info, err := os.Stat(restored)
 	if err != nil {
@@ -231,7 +239,7 @@ func compare(restored, original string, e snapshot.Entry) error {
 			info.Mode(), e.Size, e.ModTime, e.Mode)
 	}
 
-	// The rest compares the content with the original. An original that is gone, unreadable or changed proves nothing,
+	// The rest compares the content with the original. An original that is gone, protected or changed proves nothing,
 	// so it causes no error.
 	if info, err := os.Lstat(original); err != nil || !info.Mode().IsRegular() || osfs.InCloud(original) {
 		return nil
@@ -260,9 +268,12 @@ func compare(restored, original string, e snapshot.Entry) error {
 	}
 
 	restoredContent, err := os.ReadFile(restored)
-	originalContent, err2 := io.ReadAll(io.LimitReader(h, e.Size+1))
-	if err := errors.Join(err, err2); err != nil {
+	if err != nil {
 		return err
+	}
+	originalContent, err := io.ReadAll(io.LimitReader(h, e.Size+1))
+	if err != nil {
+		return fmt.Errorf("%w: %w", errOriginal, err)
 	}
 
 	// Ask again, because a program may have written to the original while it was read.

@@ -1,0 +1,43 @@
+package upkeep
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+)
+
+// A read error of the original is no damage of the backup.
+func TestRehearseUnreadableOriginal(t *testing.T) {
+	// This is an empty regular file, and reading it gives EIO. Its time stays the same while it is open.
+	original, err := os.Open("/proc/self/mem")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer original.Close()
+	info, err := original.Stat()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// Back up a file that looks the same, and then let its path lead to the original.
+	h := newHome(t)
+	h.write("mem", "")
+	if err := os.Chtimes(filepath.Join(h.source, "mem"), info.ModTime(), info.ModTime()); err != nil {
+		t.Fatal(err)
+	}
+	h.backup("laptop", time.Now())
+	if err := errors.Join(os.RemoveAll(h.source), os.Symlink("/proc/self", h.source)); err != nil {
+		t.Fatal(err)
+	}
+
+	core, warnings := observer.New(zap.WarnLevel)
+	h.c.log = zap.New(core)
+	if got, err := h.run("rehearse"); err != nil || warnings.Len() != 1 {
+		t.Errorf("got %q, %v, and the warnings %v", got, err, warnings.All())
+	}
+}
