@@ -818,6 +818,24 @@ func TestDiskUnplugged(t *testing.T) {
 	})
 }
 
+// On Windows and macOS, a backup notices an unplugged disk before the system reports it.
+func TestDiskUnpluggedWithoutEvent(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, start time.Time) {
+		b := begin(t, state, func(b bench, c *setup) {
+			bothTargets(b, c)
+			b.disks.plugged = []disk.Disk{usbDisk}
+			b.usb.fault = disk.ErrAway
+		}, testFolder("docs"))
+		synctest.Wait()
+
+		b.disks.mu.Lock()
+		b.disks.plugged = nil
+		b.disks.mu.Unlock()
+		time.Sleep(10 * time.Second)
+		wantRuns(t, b.usb, start, 0)
+	})
+}
+
 // TestFailures: the delay before the next attempt doubles up to an hour. The user is told after an hour. Backups to the
 // other target continue.
 func TestFailures(t *testing.T) {

@@ -305,6 +305,16 @@ func (t *target) noticeLostBackups() {
 	}
 }
 
+// noteAway is called after a backup or a task has not found the target. The system may report an unplugged disk only
+// seconds later, and the work would be repeated without a pause until then.
+func (t *target) noteAway() {
+	if t.config.Disk == "" {
+		t.setPresent(false)
+		return
+	}
+	t.daemon.lookForDisks()
+}
+
 // setPresent records whether the folder of the target exists, and publishes a change. When the folder is back, the
 // backups resume. It does nothing for a disk. The system sends no event for a folder, so [Daemon.watchConditions] looks
 // regularly for a missing one.

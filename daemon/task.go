@@ -165,7 +165,7 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 	result, err := task.Run(ctx, t.config.Name, r.next())
 	t.setTask("", nil)
 	if errors.Is(err, disk.ErrAway) {
-		t.setPresent(false)
+		t.noteAway()
 		cancel(err)
 	}
 
