@@ -1141,6 +1141,23 @@ func TestReload(t *testing.T) {
 	})
 }
 
+// New settings may end a job after a request has chosen it. The request still gets an answer.
+func TestAskEndedJob(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, nil, testFolder("docs"))
+		chosen := b.current.Load().jobs[0]
+		b.setup.folders = nil
+		b.Use(b.Machine())
+		time.Sleep(time.Minute)
+
+		done := make(chan Event, 1)
+		chosen.ask(request{done: done})
+		if len(done) == 0 || (<-done).Kind != Stopped {
+			t.Error("the request is not refused")
+		}
+	})
+}
+
 // Without folders, the headline recommends "coffer add". The service has settings already, so "coffer setup" would
 // fail.
 func TestNoFolders(t *testing.T) {
