@@ -6,7 +6,6 @@
 package upkeep
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -150,10 +149,14 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		}
 		r, err := repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep, Source: folder.Name, Pins: pins})
 		if err != nil {
+			err = fmt.Errorf("forgetting old backups of %s: %w", folder.Name, err)
+
 			// The prune below usually extends the object locks. A thief can cause this error, so extend them here.
 			// Otherwise, he could let them expire.
-			relockErr := repo.Relock(ctx)
-			return "", fmt.Errorf("forgetting old backups of %s: %w", folder.Name, cmp.Or(relockErr, err))
+			if relockErr := repo.Relock(ctx); relockErr != nil {
+				err = fmt.Errorf("%w; extending the object locks: %w", err, relockErr)
+			}
+			return "", err
 		}
 		forgotten += len(r.Removed)
 	}
