@@ -117,7 +117,7 @@ type restoreView struct {
 	Headline daemon.Headline
 	Found    []history.Found
 	Visit    bool  // the page has no settings
-	Unread   error // why Found may lack files
+	Unread   error // why Found or Deleted may lack files
 
 	Crumbs         []backupPath
 	Time           time.Time  // of the backup
@@ -271,8 +271,8 @@ func children(ctx context.Context, h *history.History, s *snapshot.Snapshot, dir
 }
 
 // listDeleted adds the deleted entries of the folder v to b.Deleted, the last deleted first. These are its entries in
-// the older backups whose names are not in known, which has the names that the view already shows. It skips backups
-// that it cannot read, and stops at deletedTime or maxDeleted.
+// the older backups whose names are not in known, which has the names that the view already shows. If it cannot read
+// a backup, it sets b.Unread and continues. It stops at deletedTime or maxDeleted.
 func (b *restoreView) listDeleted(
 	ctx context.Context, v history.Version, older []*snapshot.Snapshot, known map[string]bool,
 ) {
@@ -294,10 +294,19 @@ func (b *restoreView) listDeleted(
 
 		// A deletion changes the size or the time of the folder, so an equal folder need not be listed again.
 		if err == nil && (dir.Size != listed.Size || !dir.ModTime.Equal(listed.ModTime)) {
-			all, _ = children(ctx, v.In, s, v.Inside)
+			all, err = children(ctx, v.In, s, v.Inside)
 			rules = v.In.Exclusions(s, later)
 			listed = dir
 		}
+		switch {
+		case err == nil, errors.Is(err, snapshot.ErrNoPath), dir.Missing:
+			// The backup was read, or it has no files in this folder.
+		case ctx.Err() != nil:
+			b.MoreDeleted = true
+		default:
+			b.Unread = err
+		}
+
 		for _, e := range all {
 			if known[e.Name] || e.Missing {
 				continue

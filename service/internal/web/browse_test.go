@@ -3,6 +3,7 @@ package web
 import (
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -33,6 +34,35 @@ func TestDeletedFolderSaysSo(t *testing.T) {
 	s.post(t, c, "/restore", url.Values{"path": {"~/Recipes/old"}})
 	if _, body := s.get(t, c, "/restore?path=~/Recipes/old"); strings.Contains(body, notice) {
 		t.Errorf("the folder is back, but:\n%s", body)
+	}
+}
+
+func TestUnreadableOlderBackup(t *testing.T) {
+	s := emptySite(t)
+	s.write("Letters/to Ben", "Dear Ben")
+	s.backUp(yesterday())
+	olderPacks, err := filepath.Glob(filepath.Join(s.disk(), "repo/*/packs/*/*"))
+	testfiles.Must(t, err)
+
+	testfiles.Must(t, os.Remove(s.home("Letters/to Ben")))
+	s.write("Letters/to Carla", "Dear Carla")
+	s.write("Photos/new", "")
+	s.backUp(time.Now())
+
+	const notice = "Deleted files may be missing"
+	c := s.client(t)
+	if _, body := s.get(t, c, "/restore?path=~/Photos"); strings.Contains(body, notice) {
+		t.Errorf("the older backup only lacks the folder, but:\n%s", body)
+	}
+
+	for _, pack := range olderPacks {
+		testfiles.Must(t, os.Remove(pack))
+	}
+	testfiles.Must(t, os.RemoveAll(filepath.Join(s.dir, "cache")))
+	s.ReloadSettings()
+	_, body := s.get(t, c, "/restore?path=~/Letters")
+	if !strings.Contains(body, notice) || !strings.Contains(body, "to Carla") {
+		t.Error(body)
 	}
 }
 
