@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"runtime"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
+	"coffer/internal/udisks"
 	"coffer/machine/checkup"
 )
 
@@ -100,11 +102,19 @@ func (w *Web) resume(*http.Request) error {
 }
 
 func (w *Web) eject(r *http.Request) error {
-	if err := w.config.Service.Eject(r.Context(), r.FormValue("target")); err != nil {
+	err := w.config.Service.Eject(r.Context(), r.FormValue("target"))
+	switch {
+	case errors.Is(err, udisks.ErrBusy):
 		return &pageError{
 			status: http.StatusConflict,
 			Text:   "The disk is still in use.",
 			Hint:   "Close the programs that use it, or eject it on your desktop.",
+		}
+	case err != nil:
+		return &pageError{
+			status: http.StatusConflict,
+			Text:   human.Sentence("the disk was not ejected: " + err.Error()),
+			Hint:   "Eject it on your desktop.",
 		}
 	}
 	return nil

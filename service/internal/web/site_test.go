@@ -204,6 +204,8 @@ type service struct {
 	events []daemon.Event
 	subs   []chan daemon.Event
 	asked  []string
+
+	ejectErr error
 }
 
 func newService() *service {
@@ -337,7 +339,12 @@ func (s *service) Pause(d time.Duration) { s.note("pause " + d.String()) }
 
 func (s *service) Resume() { s.note("resume") }
 
-func (s *service) Eject(_ context.Context, name string) error { s.note("eject " + name); return nil }
+func (s *service) Eject(_ context.Context, name string) error {
+	s.note("eject " + name)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ejectErr
+}
 
 func (s *service) Note(e daemon.Event) { s.note(e.Result) }
 
