@@ -254,7 +254,7 @@ func (v *mover) cancel(ctx context.Context, e *endpoint) error {
 }
 
 // findLeftovers looks at all targets for the files of moves that this machine has no plan for, such as those of a lost
-// machine. It marks them as leftovers, and returns an error if there are none.
+// machine. It marks them as leftovers, and returns an error if there are none, or if it cannot look at a target.
 func (v *mover) findLeftovers(ctx context.Context, e *endpoint) error {
 	// The machine that has the endpoint may be in the middle of a move.
 	if _, _, err := e.claim.Epoch(ctx); err != nil {
@@ -277,10 +277,16 @@ func (v *mover) findLeftovers(ctx context.Context, e *endpoint) error {
 			return err
 		}
 	}
-	if found {
-		return nil
+
+	err := errors.Join(failures...)
+	switch {
+	case !found:
+		return cmp.Or(err, errors.New("no move of the S3 objects is unfinished"))
+	case err != nil:
+		return errhint.With(err, "The service deletes the copies at the other targets. "+
+			"When all targets answer, look again: coffer s3 move --cancel")
 	}
-	return cmp.Or(errors.Join(failures...), errors.New("no move of the S3 objects is unfinished"))
+	return nil
 }
 
 // rekeyEmpty gives an endpoint without buckets the newest key, before programs can store anything with the old one. It

@@ -302,12 +302,11 @@ func TestMoveWithoutRoom(t *testing.T) {
 	must(t, putObject(t, c, "photos", "cat", "a cat"))
 }
 
-// A machine is lost during a move. A new machine does not serve the copies. It reports them, and deletes them
-// only on request, because it cannot know that the old target has lost a file.
-func TestMachineLostDuringMove(t *testing.T) {
-	t.Parallel()
-	first, second := t.TempDir(), t.TempDir()
-	m := newMachine(t)
+// loseMachineDuringMove returns a killed machine that has begun to move its objects from the folder first to the folder
+// second, and a new machine that has recovered from first.
+func loseMachineDuringMove(t *testing.T, first, second string) (m, heir *machine) {
+	t.Helper()
+	m = newMachine(t)
 	m.setUpS3(first)
 	m.Must("coffer", "target", "add", second, "--name", "second")
 	service, c := m.serveS3("photos")
@@ -327,8 +326,36 @@ func TestMachineLostDuringMove(t *testing.T) {
 		t.Fatal("the move has copied nothing")
 	}
 
-	heir := newMachine(t)
+	heir = newMachine(t)
 	heir.Must("coffer", "recover", "--yes", "--no-files", "--target", first, "--paper-key", m.Path("key"))
+	return m, heir
+}
+
+// A target that does not answer may have copies, too. So the cancelled move gets no tick.
+func TestCancelMoveWithOfflineTarget(t *testing.T) {
+	t.Parallel()
+	second, third := t.TempDir(), t.TempDir()
+	_, heir := loseMachineDuringMove(t, t.TempDir(), second)
+	heir.Must("coffer", "target", "add", third, "--name", "third")
+	heir.Start("cofferd")
+	heir.answers()
+	heir.Must("coffer", "s3", "on", "--yes")
+	expectObject(t, heir.s3Client(), "cat", "a cat")
+
+	must(t, os.Rename(third, third+".away"))
+	heir.says(1, []string{`Looking for S3 objects at "third"`}, "s3", "move", "--cancel")
+	heir.Must("coffer", "s3", "move") // waits for all work of the mover
+	if left := objectFiles(second); len(left) > 0 {
+		t.Errorf("these copies are left: %v", left)
+	}
+}
+
+// A machine is lost during a move. A new machine does not serve the copies. It reports them, and deletes them
+// only on request, because it cannot know that the old target has lost a file.
+func TestMachineLostDuringMove(t *testing.T) {
+	t.Parallel()
+	first, second := t.TempDir(), t.TempDir()
+	m, heir := loseMachineDuringMove(t, first, second)
 	use := func(target int) {
 		must(t, config.Edit(heir.Path("coffer.toml"), func(u *config.User) { u.S3.Target = u.Targets[target].Name }))
 	}
@@ -350,7 +377,7 @@ func TestMachineLostDuringMove(t *testing.T) {
 	}
 
 	// The lost machine comes back. Its move fails, but this is no problem of its own.
-	service = m.Start("cofferd")
+	service := m.Start("cofferd")
 	service.Until("the move fails", func() bool { return strings.Contains(service.Log(), "moving the objects failed") })
 	m.Shows(1, "another machine's S3 endpoint uses this target", "coffer", "status")
 	if out, _, _ := m.Run("coffer", "status", "--json"); strings.Contains(out, "is not finished") {
