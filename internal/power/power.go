@@ -30,11 +30,18 @@ func Hold(ctx context.Context, c config.Power) string {
 
 // KeepAwake prevents automatic sleep while busy returns true and the machine is plugged in, until ctx is done. The user
 // can still suspend the machine.
-func KeepAwake(ctx context.Context, busy func() bool) {
+func KeepAwake(ctx context.Context, busy func() bool) { keepAwake(ctx, busy, inhibitSleep) }
+
+// keepAwake is [KeepAwake] with a replacement for inhibitSleep.
+func keepAwake(ctx context.Context, busy func() bool, inhibit func(context.Context) (allow func())) {
 	var allow func() // lets the machine sleep again; nil: it may sleep
 	for {
 		select {
 		case <-ctx.Done():
+			// The process may continue, for example with another state folder.
+			if allow != nil {
+				allow()
+			}
 			return
 		case <-time.After(checkEvery):
 		}
@@ -43,7 +50,7 @@ func KeepAwake(ctx context.Context, busy func() bool) {
 		want := busy() && !battery
 		switch {
 		case want && allow == nil:
-			allow = inhibitSleep(ctx)
+			allow = inhibit(ctx)
 		case !want && allow != nil:
 			allow()
 			allow = nil

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/godbus/dbus/v5"
 	"github.com/godbus/dbus/v5/prop"
@@ -131,4 +132,19 @@ func TestPmset(t *testing.T) {
 			t.Errorf("%s: %d, %v", source, level, ok)
 		}
 	}
+}
+
+func TestKeepAwakeAllowsSleepAtEnd(t *testing.T) {
+	plug(t, nil)
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 3*checkEvery/2)
+		defer cancel()
+
+		allowed := false
+		inhibit := func(context.Context) func() { return func() { allowed = true } }
+		keepAwake(ctx, func() bool { return true }, inhibit)
+		if !allowed {
+			t.Error("the machine stays awake")
+		}
+	})
 }
