@@ -4,7 +4,12 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
+
+	"coffer/proxy/internal/s3"
+	"coffer/test/faulty"
+	"coffer/upstream"
 )
 
 // TestCopyWhileWriting: a copy of an object that others replace all the time contains one complete
@@ -52,5 +57,43 @@ func TestCopyWithLargeMetadataKeepsAlgorithm(t *testing.T) {
 	a := w.do(call{method: "PUT", path: "/bucket/third", header: h})
 	if !strings.Contains(string(a.body), "<ChecksumSHA256>") {
 		t.Errorf("got %s", a.body)
+	}
+}
+
+// newFaultyBucket is like newBucket, with a backend that can fail.
+func newFaultyBucket(t *testing.T, change ...func(*Config)) (*wire, *faulty.Backend) {
+	var faults *faulty.Backend
+	change = append(change, func(c *Config) {
+		faults = faulty.New(c.Backend)
+		c.Backend = faults
+	})
+	return newBucket(t, change...), faults
+}
+
+func TestFailedCopyMarksOnlyDamagedSource(t *testing.T) {
+	w, faults := newFaultyBucket(t)
+	w.must(call{method: "PUT", path: "/bucket/source", body: []byte("whole")}, 200)
+	isLost := func() bool {
+		return w.must(call{method: "HEAD", path: "/bucket/source"}, 200).header.Get(s3.LostHeader) != ""
+	}
+
+	copying := call{method: "PUT", path: "/bucket/copy", header: header("X-Amz-Copy-Source", "/bucket/source")}
+	changingTags := call{method: "PUT", path: "/bucket/source", query: "tagging", body: tagging(1, "x")}
+	for _, fault := range []error{syscall.EIO, upstream.ErrDamaged, upstream.ErrNotExist} {
+		faults.Add(faulty.Fault{Op: faulty.Copy, Err: fault})
+		for _, c := range []call{copying, changingTags} {
+			if a := w.do(c); a.status == 200 || isLost() {
+				t.Fatalf("%s?%s with %v: status %d, lost: %t", c.path, c.query, fault, a.status, isLost())
+			}
+		}
+	}
+
+	faults.Reset()
+	if err := faults.Delete(t.Context(), w.endpoint.storedName("bucket", "source", "")); err != nil {
+		t.Fatal(err)
+	}
+	w.must(copying, s3.ErrCorrupt.Status)
+	if !isLost() {
+		t.Error("a missing source is not marked as lost")
 	}
 }

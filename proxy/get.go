@@ -66,6 +66,13 @@ func describeVersion(h http.Header, v *objects.Version) {
 // times. A version that turns out to be missing or damaged is marked as lost; see [objects.Store.Refresh].
 func readWithRefresh(rq *request, find func() (*objects.Version, error), read func(*objects.Version) error) error {
 	const maxTries = 3
+
+	// A write reads a version in order to copy it, so its error may also come from the destination.
+	refresh := rq.store.Refresh
+	if rq.op.write {
+		refresh = rq.store.RefreshSource
+	}
+
 	for try := 1; ; try++ {
 		v, err := find()
 		if err != nil {
@@ -76,7 +83,7 @@ func readWithRefresh(rq *request, find func() (*objects.Version, error), read fu
 			return readErr
 		}
 
-		again, err := rq.store.Refresh(rq.Context(), v, readErr)
+		again, err := refresh(rq.Context(), v, readErr)
 		if !again {
 			return err
 		}

@@ -72,8 +72,7 @@ func (s *Store) Parts(v *Version) ([]seal.Part, error) {
 // and otherwise returns the error unchanged. If v was replaced or deleted meanwhile, again is true: find the version
 // again and repeat the read. If v is still current, Refresh marks it as lost, and returns the error.
 func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bool, err error) {
-	// A copy into a part fails with ErrNoUpload if the backend has dropped the upload. This says nothing about v.
-	if !s.missingOrDamaged(ctx, failed) || errors.Is(failed, index.ErrNoUpload) {
+	if !s.missingOrDamaged(ctx, failed) {
 		return false, failed
 	}
 
@@ -82,6 +81,20 @@ func (s *Store) Refresh(ctx context.Context, v *Version, failed error) (again bo
 		return err
 	})
 	return again, err
+}
+
+// RefreshSource is like Refresh, for the error of a copy of v. Such an error does not show whether v or the new file is
+// missing or damaged, so RefreshSource reads v to find out.
+func (s *Store) RefreshSource(ctx context.Context, v *Version, failed error) (again bool, err error) {
+	// A copy into a part fails with ErrNoUpload if the backend has dropped the upload. This says nothing about v.
+	if !s.missingOrDamaged(ctx, failed) || errors.Is(failed, index.ErrNoUpload) {
+		return false, failed
+	}
+
+	if err := s.verify(ctx, v.at, v.Object); err != nil {
+		return s.Refresh(ctx, v, err)
+	}
+	return false, failed
 }
 
 // refreshLocked is like Refresh, for a file that is missing or damaged. The caller holds the lock of the key.
