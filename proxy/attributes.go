@@ -18,15 +18,17 @@ func (p *Endpoint) getAttributes(w http.ResponseWriter, rq *request) error {
 			"retrieved is either missing or empty")
 	}
 
-	v, err := find(w.Header(), rq)
+	findObject := func() (*objects.Version, error) { return find(w.Header(), rq) }
+	err := readWithRefresh(rq, findObject, func(v *objects.Version) error { return sendAttributes(w, rq, v, asked) })
 	if errors.Is(err, s3.ErrMethodNotAllowed) {
 		// The version is a delete marker.
 		return s3.ErrNoSuchKey
 	}
-	if err != nil {
-		return err
-	}
+	return err
+}
 
+// sendAttributes sends the attributes of v whose names are in asked.
+func sendAttributes(w http.ResponseWriter, rq *request, v *objects.Version, asked []string) (err error) {
 	var out s3.ObjectAttributes
 	o := v.Object
 	for _, name := range asked {

@@ -261,7 +261,7 @@ func (s *Store) copyVersion(ctx context.Context, dst *Store, v *Version) error {
 	}
 	parts, err := s.Parts(v)
 	if err != nil {
-		return err
+		return s.explainRead(ctx, v, err)
 	}
 
 	// The copy keeps its Generation, but gets a new file. Stamp and Deleting describe the old file.

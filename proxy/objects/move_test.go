@@ -179,3 +179,22 @@ func TestCopyToWithLateWrite(t *testing.T) {
 	dst.must(dst.Compare(ctx, nil))
 	dst.expect("after the late write", ", lost:")
 }
+
+// The table of parts disappears with its version. A reader that has found the version before must look again.
+func TestPartsOfDeletedVersion(t *testing.T) {
+	s, ctx := newStore(t), t.Context()
+	s.fill()
+	v, err := s.Find(ctx, "bucket", "parts", "")
+	s.must(err)
+	_, err = s.Delete(ctx, Deletion{Bucket: "bucket", Key: "parts", ID: v.Object.VersionID()})
+	s.must(err)
+
+	_, openErr := s.Open(ctx, v, 0, v.Object.Size)
+	_, partsErr := s.Parts(v)
+	for _, failed := range []error{openErr, partsErr} {
+		if again, err := s.Refresh(ctx, v, failed); !again {
+			t.Errorf("the read is not repeated: %v", err)
+		}
+	}
+	s.must(s.copyVersion(ctx, newStore(t).Store, v))
+}

@@ -3,6 +3,7 @@ package objects
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"coffer/proxy/internal/index"
@@ -65,7 +66,22 @@ func (s *Store) Parts(v *Version) ([]seal.Part, error) {
 	if v.Object.PartCount == 0 {
 		return nil, nil
 	}
-	return s.index.Parts(v.at.bucket, v.at.key, v.Object)
+	return s.tableOfParts(v)
+}
+
+// tableOfParts is like [index.Index.Parts], for a version whose key is not locked. If a write has removed v with its
+// table, the error is upstream.ErrNotExist, as for the file of v. [Store.Refresh] handles it.
+func (s *Store) tableOfParts(v *Version) ([]seal.Part, error) {
+	parts, err := s.index.Parts(v.at.bucket, v.at.key, v.Object)
+	if !errors.Is(err, index.ErrDamaged) {
+		return parts, err
+	}
+
+	known, rowErr := s.unchangedRow(v)
+	if known != nil || rowErr != nil {
+		return nil, errors.Join(err, rowErr)
+	}
+	return nil, fmt.Errorf("the version was replaced or deleted: %w", upstream.ErrNotExist)
 }
 
 // Refresh handles failed, the error of a read of v. It acts only if the error says that the file is missing or damaged,
@@ -143,7 +159,7 @@ func (s *Store) Open(ctx context.Context, v *Version, off, n int64) (io.ReadClos
 	if err != nil {
 		return nil, err
 	}
-	parts, err := s.index.Parts(v.at.bucket, v.at.key, v.Object)
+	parts, err := s.tableOfParts(v)
 	if err != nil {
 		return nil, err
 	}
