@@ -3,6 +3,7 @@ package proxy
 import (
 	"net/http"
 
+	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
 	"coffer/proxy/internal/index"
@@ -74,6 +75,7 @@ func (p *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 		switch {
 		case failures[i] != nil:
 			failure := errorResponse(failures[i])
+			p.recordFailedDeletion(rq, o.Key, failure)
 			entry := s3.DeleteError{Key: o.Key, VersionID: o.VersionID, Code: failure.Code, Message: failure.Message}
 			out.Errors = append(out.Errors, entry)
 		case !in.Quiet:
@@ -81,6 +83,16 @@ func (p *Endpoint) deleteObjects(w http.ResponseWriter, rq *request) error {
 		}
 	}
 	return writeXML(w, http.StatusOK, out)
+}
+
+// recordFailedDeletion logs and reports the failure of one key, unless the client has caused it. The request itself has
+// status 200, so ServeHTTP does not see the failure.
+func (p *Endpoint) recordFailedDeletion(rq *request, key string, failure *s3.Error) {
+	p.report(rq, failure)
+	if needsLogging(failure, failure.Status) {
+		p.log.Warn("deleting an object", zap.String("id", rq.id), zap.Error(failure),
+			zap.String("bucket", rq.bucket), zap.String("key", key))
+	}
 }
 
 // readDeleteRequest reads the list of keys to delete. The client must send a digest of the list, because a damaged list

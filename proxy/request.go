@@ -244,10 +244,14 @@ func (p *Endpoint) logRequest(a *answer, rq *request, took time.Duration, err er
 	}
 	if failure, ok := errors.AsType[*s3.Error](err); ok {
 		fields = append(fields, zap.String("code", failure.Code))
-		ourFault := (serverError && failure.Cause != nil) || failure.Code == s3.ErrCorrupt.Code
-		if ourFault {
+		if needsLogging(failure, a.status) {
 			fields = append(fields, zap.Error(err), zap.String("bucket", rq.bucket), zap.String("key", rq.key))
 		}
 	}
 	p.log.Check(level, "request").Write(fields...)
+}
+
+// needsLogging reports whether a failure that was answered with this status comes from the endpoint or the backend.
+func needsLogging(failure *s3.Error, status int) bool {
+	return (status >= http.StatusInternalServerError && failure.Cause != nil) || failure.Code == s3.ErrCorrupt.Code
 }
