@@ -124,7 +124,7 @@ const DiscoveryRequest = "coffer vault?"
 // discover returns the addresses of the servers in the home network.
 //
 // It sends one broadcast, and collects the senders of the answers for half a second.
-func discover(ctx context.Context) (found []string) {
+func discover(ctx context.Context) []string {
 	conn, err := net.ListenUDP("udp4", nil)
 	if err != nil {
 		return nil
@@ -137,12 +137,22 @@ func discover(ctx context.Context) (found []string) {
 	conn.WriteToUDPAddrPort([]byte(DiscoveryRequest), broadcast)
 
 	conn.SetReadDeadline(time.Now().Add(500 * time.Millisecond))
+	return collectSenders(conn.ReadFromUDPAddrPort)
+}
+
+// collectSenders calls read until it fails, and returns at most [protocol.MaxAddresses] senders. It takes one address
+// of each host, so that a host with many answers cannot displace the others.
+func collectSenders(read func([]byte) (int, netip.AddrPort, error)) (found []string) {
+	seen := make(map[netip.Addr]bool)
 	for len(found) < protocol.MaxAddresses {
-		_, from, err := conn.ReadFromUDPAddrPort(make([]byte, 1))
+		_, from, err := read(make([]byte, 1))
 		if err != nil {
 			break
 		}
-		found = append(found, FormatAddress(from.Addr(), from.Port()))
+		if !seen[from.Addr()] {
+			seen[from.Addr()] = true
+			found = append(found, FormatAddress(from.Addr(), from.Port()))
+		}
 	}
 	return found
 }
