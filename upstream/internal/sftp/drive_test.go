@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -122,6 +123,45 @@ func TestCloudDrive(t *testing.T) {
 	}
 	if len(d.created) != folders {
 		t.Errorf("folders were created again: %q", d.created[folders:])
+	}
+}
+
+// losingTemp deletes the next file that a client renames, like another machine that takes it for abandoned.
+type losingTemp struct {
+	pkgsftp.FileCmder
+	armed atomic.Bool
+}
+
+func (l *losingTemp) Filecmd(r *pkgsftp.Request) error {
+	if r.Method == "Rename" && l.armed.Swap(false) {
+		if err := l.FileCmder.Filecmd(pkgsftp.NewRequest("Remove", r.Filepath)); err != nil {
+			return err
+		}
+	}
+	return l.FileCmder.Filecmd(r)
+}
+
+// Without the extension posix-rename, a failed replacement keeps the old object.
+func TestPlainRename(t *testing.T) {
+	if err := pkgsftp.SetSFTPExtensions(); err != nil {
+		t.Fatal(err)
+	}
+	defer pkgsftp.SetSFTPExtensions("hardlink@openssh.com", "posix-rename@openssh.com", "statvfs@openssh.com")
+
+	d := newDrive()
+	server := &losingTemp{FileCmder: d.FileCmd}
+	d.FileCmd = server
+	b := created(t, closed(t, sftp.Config{Connect: d.connect, Path: "/"}))
+	for _, content := range []string{"first", "second"} {
+		backendtest.Put(t, b, "repo/key.json", []byte(content), upstream.PutOptions{})
+	}
+
+	server.armed.Store(true)
+	if _, err := b.Put(t.Context(), "repo/key.json", strings.NewReader("third"), 5, upstream.PutOptions{}); err == nil {
+		t.Error("the write succeeds without its file")
+	}
+	if got, _ := backendtest.Get(t, b, "repo/key.json", 0, -1); string(got) != "second" {
+		t.Errorf("the object contains %q", got)
 	}
 }
 

@@ -302,7 +302,7 @@ func (b *Backend) put(
 func (b *Backend) write(
 	ctx context.Context, s *session, dst string, fill func(*file) error, commit func(temp string) error,
 ) error {
-	temp := b.path(layout.Tmp + "/" + rand.Text() + partSuffix)
+	temp := b.newTempPath()
 	f, err := b.createTemp(ctx, s, temp, dst)
 	if err != nil {
 		return b.detectFullDisk(ctx, s, err)
@@ -326,6 +326,9 @@ func (b *Backend) write(
 	}
 	return nil
 }
+
+// newTempPath returns an unused path for a temporary file on the server.
+func (b *Backend) newTempPath() string { return b.path(layout.Tmp + "/" + rand.Text() + partSuffix) }
 
 // createTemp creates the temporary file temp, which will become dst.
 func (b *Backend) createTemp(ctx context.Context, s *session, temp, dst string) (*file, error) {
@@ -362,7 +365,20 @@ func (b *Backend) rename(ctx context.Context, s *session, temp, dst string, repl
 	if !replace {
 		return upstream.ErrExists
 	}
-	return call(ctx, s, func() error { return errors.Join(s.Remove(dst), s.Rename(temp, dst)) })
+	return call(ctx, s, func() error { return b.replaceInSteps(s, temp, dst) })
+}
+
+// replaceInSteps replaces the file dst by temp with plain renames. The server may refuse a rename for any reason, so
+// the old file is only set aside at first, and returns after a refusal.
+func (b *Backend) replaceInSteps(s *session, temp, dst string) error {
+	aside := b.newTempPath()
+	if err := s.Rename(dst, aside); err != nil {
+		return err
+	}
+	if err := s.Rename(temp, dst); err != nil {
+		return errors.Join(err, s.Rename(aside, dst))
+	}
+	return s.Remove(aside)
 }
 
 // makeDir creates a folder of the layout, unless the disk is not mounted.
