@@ -340,6 +340,37 @@ func TestUpkeepRepairsDamage(t *testing.T) {
 	}
 }
 
+// denyingDrive refuses to store tombstones, so no backup can be forgotten.
+type denyingDrive struct{ *cloud }
+
+func (d denyingDrive) Put(ctx context.Context, name string, data []byte) (string, error) {
+	if strings.Contains(name, backuptest.TombstoneDir) {
+		return "", ErrDenied
+	}
+	return d.cloud.Put(ctx, name, data)
+}
+
+func TestFailedUpkeepHidesNoLoss(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, _ := firstPhone(t, drive, nil)
+		first := drive.named(backuptest.SnapshotDir)[0]
+		for _, chat := range []string{"second", "third", "fourth"} {
+			time.Sleep(time.Hour)
+			must(t, p.say(chat))
+		}
+		drive.lose(first)
+
+		time.Sleep(day)
+		p.config.Drive = denyingDrive{drive}
+		p.restart()
+		wantCode(t, p.say("tuesday"), ErrDamaged, "older backups")
+
+		// The next run continues the upkeep.
+		wantCode(t, p.say("later"), ErrDenied)
+	})
+}
+
 // fullDrive has room for quota bytes.
 type fullDrive struct {
 	*cloud

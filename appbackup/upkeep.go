@@ -2,6 +2,7 @@ package appbackup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -22,6 +23,9 @@ const (
 
 var keep = snapshot.Keep{Daily: 7, Weekly: 4}
 
+var errOlderLost = fmt.Errorf("%w: the new backup is stored, but the drive has lost older backups, or parts of them",
+	ErrDamaged)
+
 // isDue reports whether the upkeep should run again. A time in the future comes from a wrong clock.
 func isDue(last time.Time) bool { return time.Since(last).Abs() >= upkeepEvery }
 
@@ -41,19 +45,20 @@ func (c *call) maintain(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	lost := len(report.Rollbacks) > 0
+	gaveUp := false
 	if len(report.Problems) > 0 {
-		gaveUp, err := c.repair(ctx, part)
-		if err != nil {
+		gaveUp, err = c.repair(ctx, part)
+		if err != nil && !gaveUp {
 			return err
 		}
-		lost = lost || gaveUp
 	}
 
 	// Nobody can ask the user of a phone to bring backups back. Until their loss is accepted, a prune frees nothing.
-	if deleted, _ := c.repo.Deleted(); lost || len(deleted) > 0 {
-		lost = true
+	// No later run can notice an accepted loss, so report it before another step can fail. The upkeep stays due.
+	deleted, _ := c.repo.Deleted()
+	if gaveUp || len(report.Rollbacks) > 0 || len(deleted) > 0 {
 		c.repo.Accept()
+		return errors.Join(errOlderLost, err)
 	}
 
 	if err := c.forgetAndPrune(ctx); err != nil {
@@ -62,17 +67,11 @@ func (c *call) maintain(ctx context.Context) error {
 
 	c.Maintained = time.Now()
 	c.CheckFrom = part.End()
-	if err := c.save(); err != nil {
-		return err
-	}
-	if lost {
-		return fmt.Errorf("%w: the new backup is stored, but the drive has lost older backups, or parts of them", ErrDamaged)
-	}
-	return nil
+	return c.save()
 }
 
 // repair replaces damaged data by copies, and by the data that the phone still has. It reports whether it had to give
-// up parts of older backups.
+// up parts of older backups, even if a later step fails.
 func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, err error) {
 	first, err := c.repo.Repair(ctx, maintenance.RepairOptions{ReadData: true, Part: part})
 	if err != nil {
@@ -96,10 +95,7 @@ func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, 
 		return false, err
 	}
 
-	if err := c.updateNote(ctx, positionOf(s)); err != nil {
-		return false, err
-	}
-	return second.Chunks > 0, lacking
+	return second.Chunks > 0, errors.Join(c.updateNote(ctx, positionOf(s)), lacking)
 }
 
 // forgetAndPrune forgets the backups that no rule keeps, and the expired backups of earlier phones. It then prunes,

@@ -16,9 +16,10 @@ import (
 
 // The folders of a repository.
 const (
-	PackDir     = store.PackDir
-	IndexDir    = store.IndexDir
-	SnapshotDir = store.SnapshotDir
+	PackDir      = store.PackDir
+	IndexDir     = store.IndexDir
+	SnapshotDir  = store.SnapshotDir
+	TombstoneDir = store.TombstoneDir
 )
 
 // UseSmallFormat makes all backups of this process write small chunks and packs, until the test ends.
