@@ -182,7 +182,7 @@ func TestPowerCutDuringRestore(t *testing.T) {
 		for unix.Access(filepath.Join(p.config.Files, "photo"), unix.F_OK) != nil {
 			time.Sleep(time.Millisecond)
 		}
-		cutPower(t, disk)
+		cutPower(t, disk, flushJournal)
 	})}
 	p.restart()
 
@@ -203,13 +203,38 @@ func TestPowerCutDuringRestore(t *testing.T) {
 	}
 }
 
-// cutPower stops an ext4 file system. Its journal reaches the disk, but the content of files does not.
-func cutPower(t *testing.T, disk string) {
-	const shutdown, flushJournal = 0x8004587d, 1
+func TestPowerCutAfterTurnOff(t *testing.T) {
+	need.Disks(t)
+	dir := t.TempDir()
+	disk := filepath.Join(dir, "disk")
+	testuser.Shell(t, dir, "mkdir disk; truncate -s 16M image; mkfs.ext4 -q image; mount -o loop image disk")
+	defer testuser.Shell(t, dir, "umount -l disk")
+	p := newPhone(t, newCloud(), nil)
+	p.config.StateDir = filepath.Join(disk, "state")
+	p.restart()
+	p.turnOn()
+
+	must(t, p.TurnOff(t.Context()))
+	cutPower(t, disk, flushNothing)
+	testuser.Shell(t, dir, "umount disk; mount -o loop image disk")
+	if state := p.status().State; state != Off {
+		t.Errorf("the state is %q", state)
+	}
+}
+
+// The values of flush in cutPower.
+const (
+	flushJournal = 1 // the journal reaches the disk, but the content of files does not
+	flushNothing = 2
+)
+
+// cutPower stops an ext4 file system.
+func cutPower(t *testing.T, disk string, flush int) {
+	const shutdown = 0x8004587d
 	top, err := os.Open(disk)
 	if err == nil {
 		defer top.Close()
-		err = unix.IoctlSetPointerInt(int(top.Fd()), shutdown, flushJournal)
+		err = unix.IoctlSetPointerInt(int(top.Fd()), shutdown, flush)
 	}
 	if err != nil {
 		t.Error(err)

@@ -176,12 +176,15 @@ func (c *call) resetState(key seal.Key) error {
 	return durable.MkdirAll(c.dir, 0o700)
 }
 
-// erase removes the key, and then all other files of this device key.
+// erase removes the key, and then all other files of this device key. When it returns nil, the removal is durable.
 func (b *Backup) erase() error {
 	if err := durable.Remove(b.path(stateFile)); err != nil {
 		return fmt.Errorf("removing the key: %w", err)
 	}
-	return os.RemoveAll(b.dir)
+	if err := os.RemoveAll(b.dir); err != nil {
+		return err
+	}
+	return durable.SyncDir(b.config.StateDir)
 }
 
 // eraseOtherStates removes the states of other device keys. The system may have copied them from another phone.
