@@ -93,14 +93,14 @@ func markReplaced(ctx context.Context, b upstream.Backend, old *seal.Keys, newes
 	return nil
 }
 
-// ensureSealed writes an object to the repository of keys, unless an undamaged object has this name.
+// ensureSealed writes an object to the repository of keys, unless an undamaged or newer object has this name.
 func ensureSealed(ctx context.Context, b upstream.Backend, keys *seal.Keys, name string, plain []byte) error {
 	repo := Repository(b, keys.RepositoryID())
 	raw, err := load(ctx, repo, name, maxObject)
 	if err != nil {
 		return err
 	}
-	if _, err := keys.Open(name, raw); err == nil {
+	if _, err := keys.Open(name, raw); err == nil || errors.Is(err, seal.ErrVersion) {
 		return nil
 	}
 	return put(ctx, repo, name, keys.Seal(name, plain), upstream.PutOptions{Reserve: true})

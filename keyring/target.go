@@ -204,7 +204,8 @@ func opens(ctx context.Context, repo upstream.Backend, p Profile, keys *seal.Key
 		return true, nil
 	}
 
-	// The profile may be lost or damaged. The header of a sealed object also shows whether the keys fit.
+	// The profile may be lost or damaged. The header of a sealed object also shows whether the keys fit,
+	// even if it is newer.
 	for _, dir := range []string{"snapshots/", olderFolder} {
 		some, err := listNames(ctx, repo, dir, "", maxProbes)
 		if err != nil {
@@ -215,7 +216,7 @@ func opens(ctx context.Context, repo upstream.Backend, p Profile, keys *seal.Key
 			if err != nil {
 				return false, err
 			}
-			if _, err := seal.OpenObjectKey(keys, raw, name); err == nil {
+			if _, err := seal.OpenObjectKey(keys, raw, name); err == nil || errors.Is(err, seal.ErrVersion) {
 				return true, nil
 			}
 		}

@@ -2,13 +2,9 @@ package objects
 
 import (
 	"bytes"
-	"crypto/hkdf"
-	"crypto/sha256"
 	"errors"
 	"io"
 	"testing"
-
-	"golang.org/x/crypto/chacha20poly1305"
 
 	"coffer/seal"
 	"coffer/test/testvector"
@@ -35,27 +31,6 @@ func TestVectors(t *testing.T) {
 	}
 }
 
-// sealNewer gives a sealed object an authentic header of version 2, as in section 6 of seal/FORMAT.md.
-func (s *testStore) sealNewer(key seal.Key, boundTo string, sealed []byte) {
-	derive := func(secret, salt []byte, info string) []byte {
-		derived, err := hkdf.Key(sha256.New, secret, salt, info, 32)
-		s.must(err)
-		return derived
-	}
-	secret := key.Bytes()
-	id := s.keys.RepositoryID()
-	wrap := derive(secret[:], append([]byte("coffer store v1"), id[:]...), "coffer seal wrap v1")
-
-	sealed[8] = 2
-	info := "coffer wrap v1" + string(sealed[:40])
-	if hash := sha256.Sum256([]byte(boundTo)); boundTo != "" {
-		info += string(hash[:])
-	}
-	aead, err := chacha20poly1305.New(derive(wrap, sealed[40:72], info))
-	s.must(err)
-	copy(sealed[72:], aead.Seal(nil, make([]byte, 12), make([]byte, 32), sealed[:72]))
-}
-
 // The objects and settings of a newer coffer are not deleted, even if its claim is lost.
 func TestNewerObjectStays(t *testing.T) {
 	for _, objectKey := range []string{"object", ""} {
@@ -72,9 +47,9 @@ func TestNewerObjectStays(t *testing.T) {
 		sealed, err := io.ReadAll(body)
 		s.must(errors.Join(err, body.Close()))
 		if objectKey == "" {
-			s.sealNewer(key, name, sealed)
+			testvector.MakeNewer(t, key, s.keys.RepositoryID(), name, sealed)
 		} else {
-			s.sealNewer(key, "", sealed)
+			testvector.MakeNewer(t, key, s.keys.RepositoryID(), "", sealed)
 		}
 		_, err = s.faults.Put(t.Context(), name, bytes.NewReader(sealed), -1, upstream.PutOptions{Meta: info.Meta})
 		s.must(err)
