@@ -130,3 +130,11 @@ func TestMergedProfileStaysReadable(t *testing.T) {
 		t.Error("the sheets do not work")
 	}
 }
+
+func TestKitOfAnotherKindStays(t *testing.T) {
+	_, keys, profile := vectors(t)
+	for _, kit := range []string{`"kit":{"id":"AA==","keys":["AQ==","Ag==","Aw==","BA=="]}`, `"kit":"text"`} {
+		later := bytes.Replace(profile, []byte(`"slot": 7`), []byte(kit), 1)
+		wantJSON(t, encode(parseProfile(later, keys.RepositoryID()).signed(keys)), kit)
+	}
+}

@@ -62,6 +62,19 @@ func (m Method) MarshalJSON() ([]byte, error) {
 }
 
 func (m *Method) UnmarshalJSON(raw []byte) error {
+	var common struct {
+		Kind  string    `json:"kind"`
+		Since time.Time `json:"since"`
+	}
+	if err := jsonkeep.Unmarshal(raw, &common, &m.unknown); err != nil {
+		return err
+	}
+
+	// Another kind may have a kit of another form, which would not survive as a [Kit].
+	if common.Kind != MethodHeirs {
+		*m = Method{Kind: common.Kind, Since: common.Since, unknown: m.unknown}
+		return nil
+	}
 	type known Method
 	return jsonkeep.Unmarshal(raw, (*known)(m), &m.unknown)
 }
