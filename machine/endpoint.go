@@ -289,14 +289,15 @@ func (c *claims) get(ctx context.Context) error {
 	c.ifUnchanged.IfMatch = info.ETag
 	sealed, err := io.ReadAll(body)
 	plain, openErr := c.keys.Open(c.name, sealed)
+
+	// The other fields of a newer claim may have other types, so its format comes first.
+	if errors.Is(openErr, seal.ErrVersion) || jsonkeep.Version(plain, "format") > claimFormat {
+		return errhint.Reword(keyring.ErrVersion, "the objects of the S3 endpoint need a newer coffer")
+	}
+
 	// If the read has failed, its error counts. Otherwise, err is nil, and the claim is ignored.
 	if openErr != nil {
 		return err
-	}
-
-	// The other fields of a newer claim may have other types, so its format comes first.
-	if jsonkeep.Version(plain, "format") > claimFormat {
-		return errhint.Reword(keyring.ErrVersion, "the objects of the S3 endpoint need a newer coffer")
 	}
 	return json.Unmarshal(plain, &c.stored)
 }

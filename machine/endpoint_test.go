@@ -16,6 +16,7 @@ import (
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/test/testfiles"
+	"coffer/test/testvector"
 	"coffer/upstream"
 	"coffer/upstream/open"
 )
@@ -121,13 +122,18 @@ func newTestTarget(t *testing.T) *Target {
 func TestNewerClaim(t *testing.T) {
 	target := newTestTarget(t)
 	c := target.claimsOf(target.keysOf(target.newestRepository()))
-	sealed := c.keys.Seal(c.name, []byte(`{"number": "of another type", "from": "of another form", "format": 2}`))
-	_, err := target.backend.Put(t.Context(), c.name, bytes.NewReader(sealed), -1, upstream.PutOptions{})
-	testfiles.Must(t, err)
+	newerText := c.keys.Seal(c.name, []byte(`{"number": "of another type", "from": "of another form", "format": 2}`))
+	newerHeader := c.keys.Seal(c.name, nil)
+	testvector.MakeNewer(t, target.Machine.Ring.Key(), c.keys.RepositoryID(), c.name, newerHeader)
 
-	_, _, err = target.Endpoint("here").Epoch(t.Context())
-	if !errors.Is(err, keyring.ErrVersion) || !errors.Is(target.UseEndpoint(t.Context(), true), keyring.ErrVersion) {
-		t.Errorf("got %v", err)
+	for _, sealed := range [][]byte{newerText, newerHeader} {
+		_, err := target.backend.Put(t.Context(), c.name, bytes.NewReader(sealed), -1, upstream.PutOptions{})
+		testfiles.Must(t, err)
+
+		_, _, err = target.Endpoint("here").Epoch(t.Context())
+		if !errors.Is(err, keyring.ErrVersion) || !errors.Is(target.UseEndpoint(t.Context(), true), keyring.ErrVersion) {
+			t.Errorf("got %v", err)
+		}
 	}
 }
 
