@@ -141,13 +141,10 @@ func (t *Target) checkPrograms(from, dir string) string {
 		}
 	}
 
-	// Ignore other errors, because someone who has changed the programs can cause them.
-	if _, err := keyring.LoadTarget(context.Background(), t.backend); errors.Is(err, keyring.ErrVersion) {
+	switch changed, err := t.installPrograms(from, dir); {
+	case errors.Is(err, keyring.ErrVersion):
 		return fmt.Sprintf("%q needs a newer coffer. Do not run restore programs from it "+
 			"until that coffer has checked them.", t.Name)
-	}
-
-	switch changed, err := t.installPrograms(from, dir); {
 	case err != nil:
 		return fmt.Sprintf("The restore programs on %q may have been changed, so do not run them. "+
 			"coffer cannot replace them: %v.", t.Name, err)

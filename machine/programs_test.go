@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -9,6 +10,7 @@ import (
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/test/backendtest"
+	"coffer/test/testfiles"
 	"coffer/test/testuser"
 	"coffer/upstream"
 )
@@ -62,6 +64,7 @@ func TestNewerProgramsStay(t *testing.T) {
 		{"2.0.0", "1.0.0", keys, "echo steal >disk/restore.sh", false},
 		{"2.0.0", "1.0.0", keys, "echo steal >disk/restore.exe", false},
 		{"2.0.0", "1.0.0", keys, "rm disk/restore.sh", false},
+		{"2.0.0", "1.0.0", keys, "mv disk/restore disk/moved; ln -s moved disk/restore", false},
 	} {
 		dir := t.TempDir()
 		testuser.Shell(t, dir, `mkdir -p {own,there}/restore disk
@@ -86,8 +89,27 @@ func TestProgramsOfNewerTargetStay(t *testing.T) {
 	dir := t.TempDir()
 	testuser.Shell(t, dir, `mkdir own disk; for d in own disk; do echo $d | tee $d/{restore.sh,"READ ME.txt"}; done`)
 
+	// The setup of heirs installs programs without a check.
+	if _, err := target.installPrograms(dir+"/own", dir+"/disk"); !errors.Is(err, keyring.ErrVersion) {
+		t.Errorf("installing: %v", err)
+	}
+
 	text := target.checkPrograms(dir+"/own", dir+"/disk")
 	if !strings.Contains(text, "Do not run") || !hasContent(dir+"/disk/restore.sh", []byte("disk\n")) {
 		t.Errorf("got %q", text)
+	}
+}
+
+// A recovered machine checks the programs of a second disk before it has learned the id of this disk.
+func TestNewerProgramsStayOnUnknownDisk(t *testing.T) {
+	target, dir := newTestTarget(t), t.TempDir()
+	testuser.Shell(t, dir, `mkdir own later disk; for d in own later; do echo $d | tee $d/{restore.sh,"READ ME.txt"}; done`)
+	keys := target.keysOf(target.newestRepository())
+	_, err := updatePrograms(dir+"/later", dir+"/disk", "99.0.0", keys, zap.NewNop())
+	testfiles.Must(t, err)
+	testfiles.Must(t, target.Update(func(s *State) { s.ID = none }))
+
+	if text := target.checkPrograms(dir+"/own", dir+"/disk"); !hasContent(dir+"/disk/restore.sh", []byte("later\n")) {
+		t.Errorf("the programs were replaced: %s", text)
 	}
 }

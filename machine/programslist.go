@@ -1,8 +1,11 @@
 package machine
 
 import (
+	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -16,6 +19,7 @@ import (
 
 	"coffer"
 	"coffer/internal/durable"
+	"coffer/keyring"
 	"coffer/seal"
 )
 
@@ -36,12 +40,22 @@ type programsList struct {
 
 // installPrograms copies the restore programs of this release from the folder from to the folder to, as
 // [updatePrograms] does. The newest key seals their list. Without a key, it writes no list.
+// It refuses a target of a newer version.
 func (t *Target) installPrograms(from, to string) (changed bool, err error) {
+	// Ignore other errors, because someone who has changed the programs can cause them.
+	inFile, err := keyring.LoadTarget(context.Background(), t.backend)
+	if errors.Is(err, keyring.ErrVersion) {
+		return false, err
+	}
+
 	keys := t.Machine.Ring.State().All()
 	if len(keys) == 0 {
 		return copyPrograms(from, to)
 	}
-	return updatePrograms(from, to, coffer.Build(), keys[0].Repository(t.State().ID), t.Machine.Log)
+
+	// After a recovery, the state lacks the id of a disk until its first backup. A forged id opens no forged list.
+	id := cmp.Or(t.State().ID, inFile)
+	return updatePrograms(from, to, coffer.Build(), keys[0].Repository(id), t.Machine.Log)
 }
 
 // updatePrograms is like [copyPrograms], but keeps the programs of a later release if nobody has changed them. A sealed
@@ -91,6 +105,11 @@ func (l programsList) write(dir string, keys *seal.Keys) error {
 
 // describes reports whether dir has all files of l, and no other program.
 func (l programsList) describes(dir string) bool {
+	// On another machine, a symlink may lead to other programs.
+	if info, err := os.Lstat(filepath.Join(dir, programsFolder)); err == nil && !info.IsDir() {
+		return false
+	}
+
 	for name, hash := range l.Files {
 		if programHash(filepath.Join(dir, name)) != hash {
 			return false
