@@ -11,6 +11,7 @@ import (
 	"coffer/test/backendtest"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
+	"coffer/test/testvault"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
@@ -76,6 +77,7 @@ func TestUnknownKindsAreGaps(t *testing.T) {
 	old := ready(t)
 	old.saves("january")
 	old.addsSavedSettings("\n[[folder]]\nvm = 'mail'\n[[target]]\nname = 'dav'\nurl = 'dav://nas/backup'\n")
+	old.addsSavedSettings("[[target]]\nname = 'tape'\ndrive = 1\n")
 
 	p := newPerson(t)
 	out := p.run(exitIncomplete, "recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key")
@@ -84,6 +86,29 @@ func TestUnknownKindsAreGaps(t *testing.T) {
 	}
 	p.hasFile("letter", "january")
 	p.run(exitOK, "backup")
+}
+
+// A later recovery with a newer coffer needs the address and the access key in the vault.
+func TestTargetOfUnknownKindStaysInVault(t *testing.T) {
+	v, p := testvault.New(t, 1), newPerson(t)
+	old := &computer{t: t, home: p.home}
+	card := old.setUp(v, newFolder(t, "target"))
+	p.addsSavedSettings("\n[[target]]\nname = 'dav'\nurl = 'dav://nas/backup'\n")
+	m, err := machine.Open(p.path(".config/coffer/coffer.toml"), machine.Options{})
+	p.check(err)
+	later := []keyring.MetadataTarget{{Name: "dav", URL: "dav://nas/backup"}}
+	p.check(keyring.UpdateMetadata(t.Context(), m.VaultClient(), nil, later, nil))
+
+	found := newComputer(t)
+	found.recovers(card, []string{"newer settings"})
+	found.coffer(exitOK, "friends")
+
+	p.check(m.VaultClient().UpdateMetadata(t.Context(), func(metadata []byte) ([]byte, error) {
+		if !strings.Contains(string(metadata), later[0].URL) {
+			t.Errorf("the metadata is %s", metadata)
+		}
+		return metadata, nil
+	}))
 }
 
 func TestDownloadIsNotReady(t *testing.T) {
