@@ -166,7 +166,16 @@ try_unreadable_files() {
 	ok "a file that the backup lacks is an error"
 }
 
+try_planted_library() {
+	mkdir -p "$work/restore/cbor2"
+	cp "$here/reader.py" "$work/restore"
+	echo 'raise SystemExit("planted")' >"$work/restore/cbor2/__init__.py"
+	refuses "Reads the backups" "${PYTHON:-/usr/bin/python3}" -B "$work/restore/reader.py"
+	ok "a library next to the reader is not loaded"
+}
+
 py vectors.py
+try_planted_library
 try_backups
 try_forgetting
 try_damage
