@@ -36,6 +36,7 @@ func TestHistoryOfLeftOutFiles(t *testing.T) {
 	p.says("added raw/a, left out grows, large\n", exitOK, "history", p.path("d"))
 	p.says("d/large  left out ", exitOK, "find", "large")
 	p.says("d/gone  deleted ", exitOK, "find", "gone")
+	p.says("deleted or left out before", exitFailed, "restore", p.path("d/large"), "--at", "today")
 }
 
 func TestHistoryOfOtherFileSystem(t *testing.T) {

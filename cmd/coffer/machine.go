@@ -168,7 +168,7 @@ func (a *app) history(ctx context.Context, m *machine.Machine, f *fromFlags) (*h
 }
 
 // explainNotBackedUp returns a clearer error than err if no backup before the chosen time contains path. The error says
-// whether path was first backed up later, or was deleted earlier.
+// whether path was first backed up later, or has left the backups earlier.
 func explainNotBackedUp(ctx context.Context, h *history.History, path string, until time.Time, err error) error {
 	if !errors.Is(err, history.ErrNotBackedUp) {
 		return err
@@ -182,7 +182,7 @@ func explainNotBackedUp(ctx context.Context, h *history.History, path string, un
 	if first := all[len(all)-1].Time; first.After(until) {
 		err = fmt.Errorf("%s: the first backup is from %s", config.FolderName(path), shownTime(first))
 	} else {
-		err = fmt.Errorf("%s was deleted before that time", config.FolderName(path))
+		err = fmt.Errorf("%s was deleted or left out before that time", config.FolderName(path))
 	}
 	return hint(err, "List its versions: coffer find "+shellPath(path)+h.Flags())
 }
