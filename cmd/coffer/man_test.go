@@ -49,3 +49,8 @@ func TestHelp(t *testing.T) {
 		t.Errorf("coffer help key print prints\n%s", one)
 	}
 }
+
+// pflag 1.1.0 prints "--yes[=true|false]", so go.mod names an earlier version.
+func TestHelpShowsPlainSwitches(t *testing.T) {
+	newPerson(t).says("  --yes  ", exitOK, "load", "--help")
+}
