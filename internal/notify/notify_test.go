@@ -254,3 +254,16 @@ func TestResend(t *testing.T) {
 		t.Errorf("got %s", r.body)
 	}
 }
+
+// healthchecks.io answers with the status 200 even if the address names no check.
+func TestPingOfUnknownCheck(t *testing.T) {
+	for answer, accepted := range map[string]bool{"OK": true, "OK (not found)": false, "OK (rate limited)": false} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, answer)
+		}))
+		if err := TryPing(t.Context(), s.URL); (err == nil) != accepted {
+			t.Errorf("%s: got %v", answer, err)
+		}
+		s.Close()
+	}
+}

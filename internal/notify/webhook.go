@@ -128,6 +128,13 @@ func postToFile(ctx context.Context, file string, p payload) error {
 	return post(ctx, address, "the address in "+file, p)
 }
 
+// statusOfBody translates the refusals that healthchecks.io sends with the status 200. See
+// https://healthchecks.io/docs/http_api.
+var statusOfBody = map[string]int{
+	"OK (not found)":    http.StatusNotFound,
+	"OK (rate limited)": http.StatusTooManyRequests,
+}
+
 // post sends p to a secret address. Errors contain name in place of the address. If another attempt would not help, the
 // error is a [permanentError].
 func post(ctx context.Context, address, name string, p payload) error {
@@ -153,14 +160,14 @@ func post(ctx context.Context, address, name string, p payload) error {
 	}
 	defer resp.Body.Close()
 
-	// Read the body, so that the connection can be reused.
-	_, _ = io.CopyN(io.Discard, resp.Body, 64<<10)
-	status := resp.StatusCode
+	// The status counts even if the rest of the answer is lost.
+	body, _ := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	status := cmp.Or(statusOfBody[string(body)], resp.StatusCode)
 	if status < 300 {
 		return nil
 	}
 
-	err = fmt.Errorf("%s answers %s", name, resp.Status)
+	err = fmt.Errorf("%s answers %d %s", name, status, http.StatusText(status))
 	temporary := status >= 500 || status == http.StatusTooManyRequests || status == http.StatusRequestTimeout
 	if temporary {
 		return err
