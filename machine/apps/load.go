@@ -87,8 +87,12 @@ const (
 	earthdistance = "CREATE EXTENSION IF NOT EXISTS earthdistance WITH SCHEMA public;"
 )
 
-// preparePostgres checks that the databases can be dropped. It returns the lines of a dump that would fail, with their
-// replacements.
+// replacementsInDatabases gives a search path to the indexes with the extension earthdistance. All other databases keep
+// the empty one, which is safer.
+var replacementsInDatabases = map[string]string{earthdistance + "\n": earthdistance + " SET search_path = public;\n"}
+
+// preparePostgres checks that the databases can be dropped. It returns the lines at the beginning of a dump that would
+// fail, with their replacements.
 func (s Server) preparePostgres(ctx context.Context) (map[string]string, error) {
 	inUse, err := s.query(ctx, otherClients)
 	if err != nil {
@@ -100,9 +104,6 @@ func (s Server) preparePostgres(ctx context.Context) (map[string]string, error) 
 	}
 
 	replacements := map[string]string{
-		// Indexes with this extension need a search path. All other databases keep the empty one, which is safer.
-		earthdistance + "\n": earthdistance + " SET search_path = public;\n",
-
 		// An earlier load may have failed right after this line, for example because a locale was missing.
 		"DROP DATABASE template1;\n": "DROP DATABASE IF EXISTS template1;\n",
 	}
@@ -130,6 +131,8 @@ func (s Server) preparePostgres(ctx context.Context) (map[string]string, error) 
 
 // replaceStatements copies a dump, and replaces whole lines. It never changes the rows of a table, and never passes on
 // the beginning of a line whose end is unreadable.
+//
+// replacements apply only before the first database, because a function in a database may contain the same lines.
 func replaceStatements(to io.Writer, dump io.Reader, replacements map[string]string) error {
 	const buffer = 1 << 20
 	r := bufio.NewReaderSize(dump, buffer)
@@ -146,6 +149,9 @@ func replaceStatements(to io.Writer, dump io.Reader, replacements map[string]str
 		} else {
 			inRows = strings.HasSuffix(line, " FROM stdin;\n")
 			line = cmp.Or(replacements[line], line)
+			if strings.HasPrefix(line, `\connect `) {
+				replacements = replacementsInDatabases
+			}
 		}
 
 		if _, err := w.WriteString(line); err != nil {

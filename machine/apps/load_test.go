@@ -16,6 +16,16 @@ func TestRowsAreNotReplaced(t *testing.T) {
 	}
 }
 
+func TestFunctionsAreNotChanged(t *testing.T) {
+	const role = "CREATE ROLE shop;\n"
+	const database = "\\connect shop\nCREATE FUNCTION f() RETURNS void AS $$\n" + role + "$$;\n" + earthdistance
+	var got strings.Builder
+	err := replaceStatements(&got, strings.NewReader(role+database+"\n"), map[string]string{role: "\n"})
+	if err != nil || got.String() != "\n"+database+" SET search_path = public;\n" {
+		t.Errorf("%q, %v", &got, err)
+	}
+}
+
 func TestCutDumpIsNotLoaded(t *testing.T) {
 	dump := strings.NewReader("-- MariaDB dump 10\nDROP TABLE a;\n")
 	err := Server{Kind: &Kind{client: "false"}}.Load(t.Context(), io.NewSectionReader(dump, 0, dump.Size()))
