@@ -233,12 +233,16 @@ func (a *app) checkRepository(
 
 // printRepair reports a repair that has left no damage. r may be nil. Giving files up earns no tick.
 func (a *app) printRepair(r *maintenance.RepairReport) {
+	if r == nil {
+		return
+	}
+
+	repaired := len(r.Indexes) + len(r.Again) + len(r.Cached)
 	switch {
-	case r == nil:
 	case len(r.GivenUp) > 0:
 		a.printText("Gave up the lost files of %s.", human.Count(len(r.GivenUp), "backup"))
-	default:
-		a.done("Repaired %s.", human.Count(len(r.Indexes)+len(r.Again)+len(r.Cached), "damaged file"))
+	case repaired > 0:
+		a.done("Repaired %s.", human.Count(repaired, "damaged file"))
 	}
 }
 
