@@ -39,6 +39,9 @@ func (w *world) meetNewer(n int) {
 			return
 		}
 
+		// An earlier accident may have damaged a file. Afterwards, no command has a reason to mention damage.
+		w.coffer("check", "--repair")
+
 		novelty := pick(n, backuptest.Novelties...)
 		dir := w.writeNewer(p, novelty)
 		w.sleep(time.Second)
@@ -66,8 +69,7 @@ func (w *world) writeNewer(p *pc, novelty backuptest.Novelty) string {
 // judgeNewer checks that the newer backup in the repository dir stays, is not called damaged, and gets no false tick.
 func (w *world) judgeNewer(novelty backuptest.Novelty, dir string) {
 	refuses := func(r reply) {
-		// The repair of another repository prints this.
-		text := strings.ReplaceAll(r.String(), "Repaired 0 damaged files", "")
+		text := r.String()
 		if r.status == exitOK {
 			w.complain(r.name+" overlooks a newer backup", "%s: %s", novelty, r)
 		}
