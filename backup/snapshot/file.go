@@ -22,7 +22,7 @@ type File struct {
 	spans   []store.Span
 
 	mu       sync.Mutex
-	lastSpan int    // number of the span to which data belongs
+	lastSpan int    // number of the span to which lastData belongs
 	lastData []byte // the last chunk that was read, because the next read often needs it again
 }
 
@@ -93,7 +93,10 @@ func (f *File) chunk(ctx context.Context, i int) ([]byte, error) {
 	if inOrder {
 		f.browser.chunkStore.PrefetchSpans(ctx, f.spans, i)
 	}
-	data, err := f.browser.chunkStore.Chunk(ctx, f.spans[i].ID, inOrder && i > 0)
+
+	// Many callers want only the beginning of a file, so the first chunk gets no larger request.
+	readAhead := inOrder && i > 0
+	data, err := f.browser.chunkStore.Chunk(ctx, f.spans[i].ID, readAhead)
 	if err != nil {
 		return nil, err
 	}
