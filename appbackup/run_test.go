@@ -371,6 +371,24 @@ func TestFailedUpkeepHidesNoLoss(t *testing.T) {
 	})
 }
 
+func TestSecondLossIsReported(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, _ := firstPhone(t, drive, nil)
+		time.Sleep(time.Hour)
+		must(t, p.say("second"))
+		older := drive.named(backuptest.SnapshotDir)
+		time.Sleep(time.Hour)
+		must(t, p.say("third"))
+
+		for _, object := range older[:2] {
+			drive.lose(object)
+			time.Sleep(day)
+			wantCode(t, p.say("a day later"), ErrDamaged, "older backups")
+		}
+	})
+}
+
 // fullDrive has room for quota bytes.
 type fullDrive struct {
 	*cloud

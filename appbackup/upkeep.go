@@ -58,7 +58,10 @@ func (c *call) maintain(ctx context.Context) error {
 	deleted, _ := c.repo.Deleted()
 	if gaveUp || len(report.Rollbacks) > 0 || len(deleted) > 0 {
 		c.repo.Accept()
-		return errors.Join(errOlderLost, err)
+
+		// The listing records which backups are there now, so that the next run notices a further loss.
+		_, listErr := c.repo.Snapshots(ctx)
+		return errors.Join(errOlderLost, err, listErr)
 	}
 
 	if err := c.forgetAndPrune(ctx); err != nil {
