@@ -88,3 +88,13 @@ func TestUnreadableXattrsAreReadAgain(t *testing.T) {
 		t.Errorf("the top has the attributes %v, and the file has %v", r.Root.Xattrs, letter.Xattrs)
 	}
 }
+
+func TestRefusedXattrsCauseNoSecondRead(t *testing.T) {
+	f := newFixture(t)
+	files := withXattr{SourceDir: &source{files: map[string]*sourceFile{"letter": file("text")}}, err: syscall.EACCES}
+
+	f.scan(func(o *Options) { o.Files = files })
+	if r := f.scan(func(o *Options) { o.Files = files }); r.Report.Read > 0 {
+		t.Errorf("the second scan has read %d bytes", r.Report.Read)
+	}
+}

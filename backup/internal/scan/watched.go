@@ -2,6 +2,8 @@ package scan
 
 import (
 	"cmp"
+	"errors"
+	"io/fs"
 
 	"coffer/backup/tree"
 )
@@ -39,9 +41,10 @@ func (d watchedDir) Details(name string, e *tree.Entry) (err error) {
 }
 
 // finishDetails limits the extended attributes of e. err is the error of reading them. After an error, it clears the
-// change time, because the next run would otherwise reuse the incomplete attributes.
+// change time, because the next run would otherwise reuse the incomplete attributes. A refusal is no such error: it
+// would make each run read the whole file again.
 func finishDetails(e *tree.Entry, err error) error {
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrPermission) {
 		e.Ctime = tree.Time{}
 	}
 	return cmp.Or(err, e.FitXattrs())
