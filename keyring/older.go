@@ -4,9 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"coffer/seal"
@@ -139,6 +141,38 @@ func Reach(ctx context.Context, b upstream.Backend, target seal.ID, keys ...seal
 		keys = Union(keys, older...)
 	}
 	return keys, nil
+}
+
+// CheckReached returns an error if the repository of one of keys names an older key that keys lack, and the target has
+// backups with that key. Call it with the result of [Reach], which skips the objects that do not open.
+func CheckReached(ctx context.Context, b upstream.Backend, target seal.ID, keys []seal.Key) error {
+	var reached []seal.ID
+	for _, key := range keys {
+		reached = append(reached, key.Repository(target).RepositoryID())
+	}
+
+	for _, id := range reached {
+		links, err := listNames(ctx, Repository(b, id), olderFolder, "", math.MaxInt)
+		if err != nil {
+			return err
+		}
+		for _, name := range links {
+			older, err := seal.ParseID(strings.TrimPrefix(name, olderFolder))
+			if err != nil || slices.Contains(reached, older) {
+				continue
+			}
+
+			exists, err := HasRepository(ctx, b, older)
+			if err != nil {
+				return err
+			}
+			if exists {
+				return fmt.Errorf("%s%s does not open, so the backups with an older key need their own paper key",
+					Folder(id), name)
+			}
+		}
+	}
+	return nil
 }
 
 // olderKeys returns the older keys that [storeOlder] has stored in the repository of keys, the newest first. It skips

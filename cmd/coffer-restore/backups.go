@@ -61,6 +61,7 @@ func openBackups(ctx context.Context, b upstream.Backend, keys ...seal.Key) (con
 
 	// After an error, go on with the keys and the backups that can be read.
 	target, keys, problem := keyring.Open(ctx, b, keys...)
+	problem = errors.Join(problem, keyring.CheckReached(ctx, b, target, keys))
 	for _, key := range keys {
 		derived := key.Repository(target)
 		repo, err := backup.Open(backup.Config{Backend: keyring.Repository(b, derived.RepositoryID()), Keys: derived})

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"os"
@@ -412,4 +413,42 @@ func TestNewerSnapshot(t *testing.T) {
 	}
 	_, err = os.Stat(filepath.Join(to, "vm", files, "key"))
 	testfiles.Must(t, err)
+}
+
+// Another machine has backups only with the older key, and the copy of this key on the disk is damaged.
+func TestDamagedOlderKey(t *testing.T) {
+	b, err := folder.Create(t.TempDir())
+	testfiles.Must(t, err)
+	defer b.Close()
+
+	target, older, newer := seal.NewID(), seal.NewKey(), seal.NewKey()
+	for host, key := range map[string]seal.Key{"desktop": older, "laptop": newer} {
+		keys := key.Repository(target)
+		backend := keyring.Repository(b, keys.RepositoryID())
+		repo, err := backup.Open(backup.Config{Backend: backend, Keys: keys, StateDir: t.TempDir()})
+		testfiles.Must(t, err)
+		_, _, err = repo.Backup(t.Context(), backup.BackupOptions{Source: host, Path: t.TempDir(), Host: host})
+		testfiles.Must(t, err)
+	}
+
+	keys, secret := newer.Repository(target), older.Bytes()
+	name := "older/" + older.Repository(target).RepositoryID().String()
+	openWith := func(link []byte) contents {
+		repo := keyring.Repository(b, keys.RepositoryID())
+		_, err := repo.Put(t.Context(), name, bytes.NewReader(link), int64(len(link)), upstream.PutOptions{})
+		testfiles.Must(t, err)
+		found, err := openBackups(t.Context(), b, newer)
+		testfiles.Must(t, err)
+		return found
+	}
+
+	link := keys.Seal(name, append([]byte{0}, secret[:]...))
+	if found := openWith(link); len(found.saved) != 2 || len(found.gaps) > 0 {
+		t.Errorf("undamaged: %d folders, and the gaps %v", len(found.saved), found.gaps)
+	}
+
+	link[len(link)-1] ^= 1
+	if found := openWith(link); len(found.saved) != 1 || len(found.gaps) != 1 {
+		t.Errorf("damaged: %d folders, and the gaps %v", len(found.saved), found.gaps)
+	}
 }
