@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -17,8 +18,9 @@ func TestUnknownEntryPreventsStart(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if _, err := Open(s.dir, s.keys, time.Now); err == nil {
-		t.Error("the ledger opens")
+	_, err := Open(s.dir, s.keys, time.Now)
+	if _, isNewer := errors.AsType[*protocol.NewerFileError](err); !isNewer {
+		t.Errorf("got %v", err)
 	}
 	if info, err := os.Stat(filepath.Join(s.dir, "ledger")); err != nil || info.Size() != s.file.size {
 		t.Errorf("the file has changed: %v", err)

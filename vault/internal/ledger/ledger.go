@@ -133,9 +133,10 @@ type answers struct {
 
 // replay restores the state from one entry of the file, when the ledger is opened. at is the offset of the entry.
 func (l *Ledger) replay(at int64, h header, payload []byte) error {
+	// The checksum of the entry was right, so it is not damaged.
 	var e entry
-	if err := protocol.DecodeOwn(payload, &e); err != nil {
-		return err
+	if protocol.DecodeOwn(payload, &e) != nil {
+		return &protocol.NewerFileError{Path: "this entry"}
 	}
 
 	// The header says up to which offset the clean-up had finished when this entry was written.
