@@ -96,7 +96,7 @@ func (w *world) moveObjects(n int) {
 	w.judgeObjects()
 }
 
-// claimEndpoint starts the service, and turns the endpoint on, unless this machine has done so. It reports whether
+// useEndpoint starts the service, and turns the endpoint on, unless this machine has done so. It reports whether
 // programs can expect their objects.
 func (w *world) useEndpoint() bool {
 	b := &w.bucket

@@ -963,7 +963,7 @@ func (w *world) drill() (r reply) {
 	return r
 }
 
-// takeOverCommand lets a new machine replace the user's machine. It reports whether the recovery has given it settings.
+// takeOver lets a new machine replace the user's machine. It reports whether the recovery has given it settings.
 func (w *world) takeOver(flags ...string) bool {
 	w.comparedTimes = false
 	p, r := w.recover(flags...)

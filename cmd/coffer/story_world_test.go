@@ -191,7 +191,7 @@ func (w *world) sleep(d time.Duration) {
 	}
 }
 
-// startServiceHint starts the service, unless it runs.
+// startService starts the service, unless it runs.
 func (w *world) startService() {
 	if w.serviceRuns {
 		return
