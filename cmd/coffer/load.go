@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -54,6 +55,11 @@ func (a *app) load(ctx context.Context, m *machine.Machine, path string, f *from
 	if err != nil {
 		return explainNotBackedUp(ctx, h, path, until, err)
 	}
+	if yes && len(plan.Gaps) > 0 {
+		return hint(fmt.Errorf("this may not be the newest dump: %s", strings.TrimSuffix(plan.Gaps[0].Text, ".")),
+			"Nothing was changed. To load it anyway, leave out --yes, or name its backup with --at ID.")
+	}
+
 	part := plan.Parts[0]
 	dump, err := part.Repo().ReadFile(ctx, part.Backup, part.Inside)
 	if err != nil {
