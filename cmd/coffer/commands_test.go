@@ -21,6 +21,20 @@ func TestConfigEdit(t *testing.T) {
 	p.run(exitOK, "config", "edit")
 }
 
+// The service refuses a state folder without the key. The default socket moves with the folder, so it cannot say so.
+func TestStateFolderWithoutKey(t *testing.T) {
+	p := ready(t)
+	p.env = []string{`EDITOR=sed -i -e '/^state_dir/d' -e '1istate_dir = "` + p.path("typo") + `"'`}
+	p.lacksTick("state_dir", "config", "edit")
+	p.lacksTick("state_dir", "config", "test")
+
+	// A machine that is not set up can still test its notifications.
+	p.lacksTick("tests the notifications itself", "config", "test")
+
+	p.env = []string{"EDITOR=sed -i 1d"}
+	p.run(exitOK, "config", "edit")
+}
+
 // "coffer off" removes the key, so it does nothing unless the user types the name of the machine.
 func TestOffNeedsConfirmation(t *testing.T) {
 	p := ready(t)

@@ -15,6 +15,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/notify"
+	"coffer/keyring"
 	"coffer/service"
 )
 
@@ -86,7 +87,24 @@ func (a *app) configEdit(c *cobra.Command, _ []string) error {
 	if err != nil {
 		return hint(err, "Correct it: coffer config edit")
 	}
-	return a.reloadService(ctx, u)
+	if err := a.reloadService(ctx, u); err != nil {
+		return err
+	}
+	return a.reportGaps(keyGaps(u))
+}
+
+// keyGaps returns a gap if the state folder has no key, because the service refuses such settings. A running service
+// cannot always report this, because the default control socket moves with the state folder.
+func keyGaps(u *config.User) []report.Gap {
+	_, err := keyring.Load(u.StateDir)
+	if err == nil {
+		return nil
+	}
+	return []report.Gap{{
+		Kind: "no key",
+		Text: human.Sentence(fmt.Sprintf("the service cannot use these settings: %v", err)),
+		Hint: "Correct state_dir: coffer config edit\nIf this machine is not set up yet: coffer setup",
+	}}
 }
 
 // configTest checks the settings, gives them to the service, and sends a test notification.
@@ -113,12 +131,12 @@ func (a *app) configTest(cmd *cobra.Command, _ []string) error {
 	case err != nil:
 		return err
 	}
-	return a.concludeTest(told)
+	return a.concludeTest(told, keyGaps(u))
 }
 
-// concludeTest reports valid settings, and what has become of the test notification.
-func (a *app) concludeTest(told []notify.Delivery) error {
-	var gaps []report.Gap
+// concludeTest reports valid settings, and what has become of the test notification. It adds the failed
+// notifications to gaps.
+func (a *app) concludeTest(told []notify.Delivery, gaps []report.Gap) error {
 	result := config.FolderName(a.configFile) + " is valid."
 	for _, d := range told {
 		if d.Error == "" {
