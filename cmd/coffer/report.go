@@ -37,6 +37,10 @@ func (s *status) bugReport(m *machine.Machine) string {
 		line("check of %s: %s", f.Check, f.State)
 	}
 
+	if s.silent {
+		line("service: does not answer")
+		return b.String()
+	}
 	st := s.Service
 	if st == nil {
 		line("service: not running")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net"
 	"os"
 	"strings"
 	"testing"
@@ -36,4 +37,13 @@ func TestBugReport(t *testing.T) {
 		t.Error(reports)
 	}
 	p.says("has no JSON", exitUsage, "status", "--report", "--json")
+}
+
+func TestBugReportOfHangingService(t *testing.T) {
+	p := ready(t)
+	silent, err := net.Listen("unix", p.open().Settings.Control)
+	p.check(err)
+	defer silent.Close()
+
+	p.says("service: does not answer", exitOK, "status", "--report")
 }

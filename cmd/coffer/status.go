@@ -45,6 +45,8 @@ type status struct {
 	Service  *daemon.Status    `json:"service" jsonschema:"nullable"` // null: it does not run
 	Targets  []target          `json:"targets"`
 	Findings []machine.Finding `json:"findings,omitempty"` // without --full, only those that need no request
+
+	silent bool // the service does not answer; only a bug report continues then
 }
 
 // status prints the service's state, and the findings of this command's own checks. With full, these include the checks
@@ -61,7 +63,10 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, report bool)
 	switch {
 	case err == nil:
 		s.Service = &st
-	case !errors.Is(err, service.ErrNotRunning):
+	case errors.Is(err, service.ErrNotRunning):
+	case report && ctx.Err() == nil:
+		s.silent = true
+	default:
 		return err
 	}
 
