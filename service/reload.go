@@ -126,8 +126,8 @@ func (s *service) reload() error {
 // errRelocated is the cause with which all parts stop, so that they can start with other paths.
 var errRelocated = errors.New("the state folder or the control socket has changed")
 
-// relocate makes all parts start again with the settings next. It first tests their state folder and control socket,
-// because a wrong path must not stop the backups.
+// relocate makes all parts start again with the settings next. It first tests their state folder, control socket and
+// targets, because a wrong path must not stop the backups.
 func (s *service) relocate(old, next *config.User) error {
 	if _, err := keyring.Load(next.StateDir); err != nil {
 		return fmt.Errorf("state_dir %s needs the files of %s: %w", next.StateDir, old.StateDir, err)
@@ -150,6 +150,11 @@ func (s *service) relocate(old, next *config.User) error {
 		if err != nil && !movedWithFolder {
 			return fmt.Errorf("control socket %s: %w", next.Control, err)
 		}
+	}
+
+	// This test comes last, because it applies the new bandwidth limits if it succeeds.
+	if _, err := s.Machine().With(next); err != nil {
+		return err
 	}
 
 	s.stopParts(errRelocated)

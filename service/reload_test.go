@@ -142,3 +142,23 @@ func TestWrongPathsAreRefused(t *testing.T) {
 	p.until("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
 	p.stop()
 }
+
+// A new socket needs a new start of all parts, which a target without its access key would prevent.
+func TestRelocationTestsTargets(t *testing.T) {
+	m := newMachine(t)
+	p := m.start()
+	started := p.saved(time.Time{}).Started
+
+	m.config.Control = m.Path("new.sock")
+	m.config.Targets = append(m.config.Targets, config.Target{
+		Name:          "bucket",
+		URL:           "http://127.0.0.1:1/backups",
+		AccessKeyFile: m.Path("missing"),
+		SecretKeyFile: m.Path("s3.secret"),
+	})
+	if got := p.reloads(); !strings.HasPrefix(got, "bucket") {
+		t.Fatalf("the mistake is %q", got)
+	}
+	p.until("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
+	p.stop()
+}
