@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -160,5 +161,48 @@ func TestRelocationTestsTargets(t *testing.T) {
 		t.Fatalf("the mistake is %q", got)
 	}
 	p.until("the same service", func(st daemon.Status) bool { return st.Started.Equal(started) })
+	p.stop()
+}
+
+// systemd is not told that the parts stop for a relocation, so it expects pings while they finish their work.
+func TestRelocationPingsWatchdog(t *testing.T) {
+	m := newMachine(t)
+	systemd, err := net.ListenPacket("unixgram", m.Path("notify"))
+	must(t, err)
+	defer systemd.Close()
+	var pings atomic.Int64
+	go func() {
+		message := make([]byte, 4096)
+		for {
+			n, _, err := systemd.ReadFrom(message)
+			if err != nil {
+				return
+			}
+			if string(message[:n]) == "WATCHDOG=1" {
+				pings.Add(1)
+			}
+		}
+	}()
+
+	// The command after the backup keeps the daemon from stopping while the file "busy" exists.
+	m.Env = append(m.Env, "NOTIFY_SOCKET="+m.Path("notify"), "WATCHDOG_USEC=20000")
+	m.config.Folders[0].After = "mv ~/once ~/busy; while [ -e ~/busy ]; do sleep 0.1; done"
+	m.config.S3.Listen = testuser.FreeAddress(t)
+	m.writeConfig()
+	m.Write("once", "")
+	p := m.start()
+	p.program.Until("the command", func() bool { return disk.Exists(m.Path("busy")) && listens(m.config.S3.Listen) })
+
+	m.config.Control = m.Path("new.sock")
+	if mistake := p.reloads(); mistake != "" {
+		t.Fatal(mistake)
+	}
+	p.program.Until("the parts stop", func() bool { return !listens(m.config.S3.Listen) })
+	before := pings.Load()
+	p.program.Until("more pings", func() bool { return pings.Load() > before+20 })
+
+	must(t, os.Remove(m.Path("busy")))
+	p.Client = NewClient(m.config.Control)
+	p.until("the new socket", func(daemon.Status) bool { return true })
 	p.stop()
 }

@@ -172,9 +172,13 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	group.Go(func() error { return s.followAddress(ctx, metricsAddress, s.serveMetrics) })
 	group.Go(func() error { return s.watchSettings(ctx, hup) })
 	group.Go(func() error { return s.watchVault(ctx) })
-	group.Go(func() error { return s.systemd.Watchdog(ctx, s.Alive) })
 	group.Go(func() error { return s.tellSystemd(ctx) })
 	go power.KeepAwake(ctx, s.Busy)
+
+	// In a relocation, systemd expects pings while the parts finish their work. If a part hangs, Alive ends the pings.
+	pinging, endPings := context.WithCancel(context.Background())
+	defer endPings()
+	go s.systemd.Watchdog(pinging, s.Alive)
 	return group.Wait()
 }
 
