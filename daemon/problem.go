@@ -151,7 +151,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	if !t.Here {
 		limit := awayGrace
 		allSaved := !slices.ContainsFunc(st.Folders, func(f FolderStatus) bool {
-			_, ok := savedAt(st, f.Name, now)
+			_, ok := savedAt(st, f.Name, now, (*BackupStatus).upToDate)
 			return !ok
 		})
 		if allSaved {
@@ -212,7 +212,7 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 // elsewhere names a target where all folders are up to date, as the end of a sentence. It returns "" if there is none.
 func elsewhere(st *Status, now time.Time) string {
 	for _, t := range st.Targets {
-		behind := slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.upToDate(t.Here, now) })
+		behind := slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.surelyUpToDate(t.Here, now) })
 		if !behind && !t.missing() && t.damage() == nil {
 			return fmt.Sprintf("; %q has everything", t.Name)
 		}
@@ -258,7 +258,7 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 
 		// Unplugging a disk does not mend a dump that has failed there.
 		b := t.Backups[i]
-		_, savedElsewhere := savedAt(st, f.Name, now)
+		_, savedElsewhere := savedAt(st, f.Name, now, (*BackupStatus).upToDate)
 		dumpFailed := b.cause == "dump" && (t.Here || !savedElsewhere)
 		failsAlone := t.Here && !t.Silent && t.works()
 		if !dumpFailed && !failsAlone {

@@ -138,7 +138,7 @@ func restingHeadline(st *Status, now time.Time) Headline {
 	var oldest time.Time // among the newest backups of each folder
 	inUse := 0
 	for _, f := range st.Folders {
-		at, ok := savedAt(st, f.Name, now)
+		at, ok := savedAt(st, f.Name, now, (*BackupStatus).surelyUpToDate)
 		if !ok {
 			return waitingHeadline(st, f.Name, now)
 		}
@@ -195,15 +195,17 @@ func failingHeadline(st *Status) (h Headline, failing bool) {
 	return h, false
 }
 
-// savedAt returns the time of the folder's newest backup at a target where the folder is up to date. ok is false if
-// there is no such target.
-func savedAt(st *Status, folder string, now time.Time) (at time.Time, ok bool) {
+// savedAt returns the time of the folder's newest backup at a target where upToDate is true for the folder. ok is false
+// if there is no such target.
+func savedAt(
+	st *Status, folder string, now time.Time, upToDate func(b *BackupStatus, here bool, now time.Time) bool,
+) (at time.Time, ok bool) {
 	for _, t := range st.Targets {
 		if t.missing() {
 			continue // its backups may be gone, too
 		}
 		for _, b := range t.Backups {
-			if b.Folder == folder && b.upToDate(t.Here, now) && b.Saved.After(at) {
+			if b.Folder == folder && upToDate(&b, t.Here, now) && b.Saved.After(at) {
 				at, ok = b.Saved, true
 			}
 		}
@@ -212,18 +214,22 @@ func savedAt(st *Status, folder string, now time.Time) (at time.Time, ok bool) {
 }
 
 // upToDate returns whether the folder is saved, except for busy files and the changes of the last minutes. Changes that
-// wait for a schedule do not count either. If the target is not here, no change may wait. If it is held, no scan may
-// wait, because only the scan can tell whether files have changed.
+// wait for a schedule do not count either. If the target is not here, no change may wait.
 func (b *BackupStatus) upToDate(here bool, now time.Time) bool {
 	switch {
 	case b.Saved.IsZero() || b.Failures > 0:
 		return false
 	case !here:
 		return b.Waiting == 0 && b.Changed.IsZero()
-	case b.Reason == "held" && b.Waiting < 0:
-		return false
 	}
 	return b.Changed.IsZero() || now.Before(b.overdue) || b.Reason == "schedule"
+}
+
+// surelyUpToDate is like upToDate, but is false while a hold delays a scan, because only the scan can tell whether
+// files have changed. This doubt withholds the tick, but causes no problem.
+func (b *BackupStatus) surelyUpToDate(here bool, now time.Time) bool {
+	scanHeld := b.Reason == "held" && b.Waiting < 0
+	return !scanHeld && b.upToDate(here, now)
 }
 
 // waitingHeadline says what a folder that is not up to date waits for: a planned backup, an absent target, or the end

@@ -15,6 +15,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
+	"coffer/internal/disk"
 	"coffer/machine/apps"
 )
 
@@ -181,6 +182,28 @@ func TestHeldScanIsPending(t *testing.T) {
 		hold.Store("")
 		time.Sleep(time.Minute)
 		wantLevel(t, b, Good)
+	})
+}
+
+// A journey with a metered network does not shorten the time that a disk may rest in a drawer.
+func TestHeldScanRaisesNoAlarm(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		var hold atomic.Value
+		hold.Store("")
+		b := begin(t, state, func(b bench, c *setup) {
+			bothTargets(b, c)
+			b.disks.plugged = []disk.Disk{usbDisk}
+			c.targets[0].Network = true
+			c.hold = func(context.Context, config.Power) string { return hold.Load().(string) }
+		}, testFolder("docs"))
+		time.Sleep(10 * time.Minute)
+		b.disks.plug()
+		time.Sleep(awayGrace + 24*time.Hour)
+		wantLevel(t, b, Good)
+
+		hold.Store("metered network")
+		time.Sleep(2 * time.Hour)
+		wantLevel(t, b, Pending)
 	})
 }
 
