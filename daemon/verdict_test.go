@@ -207,6 +207,31 @@ func TestHeldScanRaisesNoAlarm(t *testing.T) {
 	})
 }
 
+// A hold delays a folder with a schedule only from the time of its next backup.
+func TestHoldBeforeSchedule(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		var hold atomic.Value
+		hold.Store("")
+		b := begin(t, state, func(_ bench, c *setup) {
+			c.targets[0].Network = true
+			c.hold = func(context.Context, config.Power) string { return hold.Load().(string) }
+		}, nightly("db"))
+		time.Sleep(10 * time.Minute)
+		time.Sleep(time.Until(b.at(0).Next) + 10*time.Minute)
+
+		hold.Store("metered network")
+		time.Sleep(12 * time.Hour)
+		wantLevel(t, b, Good)
+
+		time.Sleep(13 * time.Hour)
+		wantHeadline(t, b, "waiting", "Backups wait: metered network.")
+
+		hold.Store("")
+		time.Sleep(time.Minute)
+		wantLevel(t, b, Good)
+	})
+}
+
 // On Windows, a mail program locks its files all day. That gives no tick, but it is no reason for an alarm either.
 func TestLockedFilesArePending(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {
