@@ -156,6 +156,50 @@ func TestNewerIsNotForgotten(t *testing.T) {
 	}
 }
 
+// addForgottenNewer returns the ID of a newer backup that a thief has forgotten before this machine saw it.
+func (r *mixedRepo) addForgottenNewer(novelty backuptest.Novelty) string {
+	id, err := backuptest.WriteNewer(r.t.Context(), r.Repo, r.last, novelty)
+	testfiles.Must(r.t, err)
+	name, err := pack.ParseName(id)
+	testfiles.Must(r.t, err)
+	testfiles.Must(r.t, r.WriteTombstone(r.t.Context(), []pack.Name{name}, nil))
+	r.reopen()
+	return id
+}
+
+func TestForgottenNewerIsNotPruned(t *testing.T) {
+	for _, novelty := range []backuptest.Novelty{backuptest.WriteVersion, backuptest.ReadVersion} {
+		r := newMixedRepo(t)
+		object := store.SnapshotDir + r.addForgottenNewer(novelty)
+		before := r.objects("")
+		_, err := r.Prune(t.Context(), maintenance.PruneOptions{Now: true, SpareDeleted: true})
+		r.wantNewer("prune", err)
+		if after := r.objects(""); !slices.Equal(before, after) {
+			t.Errorf("%s: the objects were %q, and are %q", novelty, before, after)
+		}
+
+		// The user may delete a planted snapshot by hand.
+		testfiles.Must(t, r.config.Backend.Delete(t.Context(), object))
+		_, err = r.Prune(t.Context(), maintenance.PruneOptions{Now: true, SpareDeleted: true})
+		testfiles.Must(t, err)
+	}
+}
+
+// To get rid of a planted directory, the user forgets its backup. A damaged snapshot goes the same way.
+func TestForgettingLetsPruneContinue(t *testing.T) {
+	r := newMixedRepo(t)
+	planted := r.addNewer(backuptest.EntryFlag)
+	damaged := pack.Name{1}.String()
+	r.put(store.SnapshotDir+damaged, []byte("damaged"))
+	_, err := r.Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{planted.ID, damaged}})
+	testfiles.Must(t, err)
+
+	_, err = r.Prune(t.Context(), maintenance.PruneOptions{Now: true})
+	if left := r.objects(store.SnapshotDir); err != nil || len(left) != 1 {
+		t.Errorf("the prune has left %q: %v", left, err)
+	}
+}
+
 func TestNewerIsNotCopied(t *testing.T) {
 	eachNovelty(t, func(t *testing.T, r *mixedRepo, novelty backuptest.Novelty) {
 		r.addNewer(novelty)

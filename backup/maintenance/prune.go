@@ -253,6 +253,15 @@ func (p *pruner) readSnapshots(ctx context.Context) error {
 		return err
 	}
 
+	// A thief may have forgotten the backups of a newer coffer, and this release cannot bring them back.
+	removed, err := p.repo.catalog.ReadRemoved(ctx, listing)
+	if err != nil {
+		return err
+	}
+	if err := removed.CheckWritable(); err != nil {
+		return err
+	}
+
 	// The listing has noticed each deletion that this pass could carry out.
 	if deleted, _ := p.repo.catalog.Deleted(); p.spareDeleted && len(deleted) > 0 {
 		return ErrDeleted

@@ -218,16 +218,27 @@ func (c *Catalog) listAll(ctx context.Context) (l *Listing, forgotten []*Snapsho
 		return nil, nil, err
 	}
 
-	// A second Listing collects the forgotten snapshots, so its field Counted has those that can be read.
-	removed := &Listing{stored: l.stored}
-	err = c.readSnapshots(ctx, removed, l.Removed)
+	removed, err := c.ReadRemoved(ctx, l)
+	if err != nil {
+		return nil, nil, err
+	}
 
 	// A thief may have forgotten the newest backup, so the caller must learn that it cannot be read.
 	for _, o := range removed.Newer {
 		l.Newer = append(l.Newer, o)
 		l.unread = append(l.unread, unread{})
 	}
-	return l, removed.Counted, err
+	return l, removed.Counted, nil
+}
+
+// ReadRemoved reads the snapshots in l.Removed, from the cache if possible. It returns them as a second Listing, whose
+// field Counted has the readable ones.
+func (c *Catalog) ReadRemoved(ctx context.Context, l *Listing) (*Listing, error) {
+	removed := &Listing{stored: l.stored}
+	if err := c.readSnapshots(ctx, removed, l.Removed); err != nil {
+		return nil, err
+	}
+	return removed, nil
 }
 
 // readSnapshots reads snapshots and adds them to l.Counted, l.Damaged or l.Newer.
