@@ -253,6 +253,17 @@ func TestNewerWriteVersion(t *testing.T) {
 	r.wantNewer("undo", err)
 }
 
+func TestUndoAsksForNewer(t *testing.T) {
+	r := newMixedRepo(t)
+	id := r.addForgottenNewer(backuptest.ReadVersion)
+	_, err := r.Unforget(t.Context(), []string{id[:8]})
+	r.wantNewer("undo", err)
+
+	// Other backups still come back.
+	_, err = r.Unforget(t.Context(), []string{r.last.Parent})
+	testfiles.Must(t, err)
+}
+
 // The prune of a newer coffer has moved all chunks to packs that only a newer index object describes.
 func TestNewerIndexHasMovedChunks(t *testing.T) {
 	r := newMixedRepo(t)
