@@ -142,7 +142,28 @@ func TestNewerPackStopsMaintenance(t *testing.T) {
 	r := newMixedRepo(t)
 	name := store.PackName(pack.Name{1})
 	r.put(name, r.config.Keys.Seal(name, []byte("\x00\x00\x00\x00cpk2")))
+	_, err := r.Check(t.Context(), maintenance.CheckOptions{})
+	r.wantNewer("check", err)
 	r.wantUnchanged()
+
+	// Real damage is not given up either.
+	r.put(store.TombstoneDir+pack.Name{1}.String(), []byte("damaged"))
+	before := r.objects("")
+	_, err = r.Repair(t.Context(), maintenance.RepairOptions{GiveUp: true})
+	r.wantNewer("repair with damage", err)
+	if after := r.objects(""); !slices.Equal(before, after) {
+		t.Errorf("the objects were %q, and are %q", before, after)
+	}
+}
+
+// A killed backup may leave a torn pack that nothing needs.
+func TestUnindexedTornPackIsNoProblem(t *testing.T) {
+	r := newMixedRepo(t)
+	r.put(store.PackName(pack.Name{1}), []byte("torn"))
+	result, err := r.Check(t.Context(), maintenance.CheckOptions{})
+	if err != nil || len(result.Problems) > 0 || result.Unused != 1 {
+		t.Errorf("check: %+v, %v", result, err)
+	}
 }
 
 func TestNewerIsNotForgotten(t *testing.T) {

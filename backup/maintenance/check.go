@@ -229,7 +229,12 @@ func (c *checker) run(ctx context.Context) (rep CheckReport, err error) {
 	}
 
 	c.walk(ctx, listing.Counted)
-	return rep, ctx.Err()
+
+	// If an index object is lost, there are many footers to read. The report of the damage must not wait for them.
+	if len(c.problems) > 0 || ctx.Err() != nil {
+		return rep, ctx.Err()
+	}
+	return rep, c.findNewerPacks(ctx)
 }
 
 // readDocuments records a problem for each tombstone and snapshot that does not open.

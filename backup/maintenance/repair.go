@@ -61,8 +61,8 @@ func (m *Maintainer) Repair(ctx context.Context, o RepairOptions) (rep RepairRep
 	return rep, nil
 }
 
-// refuseNewer returns [report.ErrVersion] if a newer coffer has written a document or a directory. It runs before the
-// other steps change anything.
+// refuseNewer returns [report.ErrVersion] if a newer coffer has written a document, a directory or a pack. It runs
+// before the other steps change anything.
 func (m *Maintainer) refuseNewer(ctx context.Context, _ *RepairOptions, _ *RepairReport) error {
 	l, err := m.catalog.Listing(ctx)
 	if err != nil {
@@ -86,8 +86,15 @@ func (m *Maintainer) refuseNewer(ctx context.Context, _ *RepairOptions, _ *Repai
 		}
 		return node, err
 	}
-	_, err = m.catalog.Lacking(ctx, readNode, l.Counted...)
-	return err
+	if _, err := m.catalog.Lacking(ctx, readNode, l.Counted...); err != nil {
+		return err
+	}
+
+	v := m.newSurvey(m.chunkStore.ReadIndex)
+	if err := v.build(ctx); err != nil {
+		return err
+	}
+	return v.findNewerPacks(ctx)
 }
 
 // repairDocuments replaces damaged tombstones and snapshots by the copies in the cache. Without a copy, it reports the

@@ -215,6 +215,27 @@ func (v *survey) readFooters(ctx context.Context) error {
 	return nil
 }
 
+// findNewerPacks reads the footers of the packs that no index object describes, and records a problem for each newer
+// pack. Unlike readFooters, it accepts a damaged pack, which a killed backup may have left. Other read errors are
+// problems, too.
+func (v *survey) findNewerPacks(ctx context.Context) error {
+	for n, listed := range v.packs {
+		if _, known := v.table.Number(n); known || listed.Size == 0 {
+			continue
+		}
+
+		object := store.PackName(n)
+		_, err := v.repo.chunkStore.Footer(ctx, n, upstream.Info{Name: object, Size: listed.Size})
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil && !report.IsLost(err) {
+			v.problem(object, err)
+		}
+	}
+	return v.newer
+}
+
 // eachManifest calls fn once with the number and the manifest of each pack in the table. The survey does not keep the
 // manifests in memory, so it reads the index objects again. Several of them may describe the same pack.
 func (v *survey) eachManifest(ctx context.Context, fn func(int, *pack.Manifest) error) error {
