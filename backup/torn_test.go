@@ -15,7 +15,9 @@ import (
 
 	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
+	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
+	"coffer/seal"
 	"coffer/upstream"
 )
 
@@ -251,5 +253,65 @@ func TestUnmendableDocumentIsNoNewDoubt(t *testing.T) {
 		if _, report := f.backup(); report.LostPacks > 0 {
 			t.Errorf("%d lost packs are reported again", report.LostPacks)
 		}
+	}
+}
+
+// A pack with a wrong size is damaged, but the data that still authenticates is not lost.
+func TestResizedPack(t *testing.T) {
+	const fileSize = 16 << 10
+	for _, tt := range []struct {
+		name    string
+		resize  func([]byte) []byte
+		maxLost int // files
+	}{
+		{"longer", func(b []byte) []byte { return append(b, 0) }, 0},
+		{"shorter", func(b []byte) []byte { return b[:len(b)-1] }, seal.ChunkSize/fileSize + 2},
+	} {
+		begin := func(t *testing.T) (f *fixture, largest string) {
+			f = newFixture(t)
+			f.conf.Format.PackSize = 1 << 20
+			f.reopen()
+			for i := range 30 {
+				f.write(fmt.Sprint("photo", i), random(uint64(i), fileSize))
+			}
+			f.settle()
+			f.backup()
+
+			all := f.all()
+			for name, content := range all {
+				if len(content) > len(all[largest]) {
+					largest = name
+				}
+			}
+			f.put(largest, tt.resize(all[largest]))
+			f.reopen()
+			return f, largest
+		}
+
+		t.Run(tt.name+" and repaired", func(t *testing.T) {
+			f, resized := begin(t)
+			if _, report := f.restore(); len(report.Failed) > tt.maxLost {
+				t.Errorf("the restore lacks %d files", len(report.Failed))
+			}
+			checked, err := f.reopen().Check(t.Context(), maintenance.CheckOptions{})
+			if err != nil || len(checked.Problems) != 1 || checked.Problems[0].Object != resized {
+				t.Errorf("check: %+v, %v", checked, err)
+			}
+
+			_, err = f.reopen().Repair(t.Context(), maintenance.RepairOptions{GiveUp: true})
+			must(t, err)
+			must(t, f.backend.Delete(t.Context(), resized))
+			f.loseCache()
+			if _, report := f.restore(); len(report.Failed) > tt.maxLost {
+				t.Errorf("after a repair, the restore lacks %d files", len(report.Failed))
+			}
+		})
+
+		t.Run(tt.name+" and backed up", func(t *testing.T) {
+			f, resized := begin(t)
+			f.backup(skipUnchanged)
+			must(t, f.backend.Delete(t.Context(), resized))
+			f.restoresElsewhere()
+		})
 	}
 }

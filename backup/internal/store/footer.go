@@ -15,7 +15,7 @@ import (
 // Footer reads the manifest in the footer of pack n, whose name and sealed size are in i. It first reads the tail,
 // which has the length of the footer.
 func (s *Store) Footer(ctx context.Context, n pack.Name, i upstream.Info) (*pack.Manifest, error) {
-	o, err := seal.OpenObject(ctx, s.source(i.Name, i.Size), i.Size, s.keys, i.Name)
+	o, err := seal.OpenObject(ctx, s.source(i.Name), i.Size, s.keys, i.Name)
 	if err != nil {
 		return nil, Damaged(i.Name, err)
 	}

@@ -166,19 +166,12 @@ func (s *Store) lookup(id chunk.ID) (Location, bool) {
 	return Location{l, s.table.Name(l.Pack)}, true
 }
 
-// source returns a function that reads ranges of a sealed pack. The function returns an error if the pack has
-// another size than sealedSize.
-func (s *Store) source(name string, sealedSize int64) seal.Source {
+// source returns a function that reads ranges of a sealed pack. It ignores the size that the backend reports, because
+// the data in a pack of the wrong size may still authenticate. [Store.ComparePacks] and a check find such a pack.
+func (s *Store) source(name string) seal.Source {
 	return func(ctx context.Context, off, n int64) (io.ReadCloser, error) {
-		body, info, err := s.backend.Get(ctx, name, off, n)
-		if err != nil {
-			return nil, err
-		}
-		if info.Size != sealedSize {
-			body.Close()
-			return nil, fmt.Errorf("%d bytes, want %d: %w", info.Size, sealedSize, report.ErrCorrupt)
-		}
-		return body, nil
+		body, _, err := s.backend.Get(ctx, name, off, n)
+		return body, err
 	}
 }
 
@@ -190,7 +183,7 @@ func (s *Store) object(ctx context.Context, n pack.Name, size uint32) (*seal.Obj
 
 	name := PackName(n)
 	sealedSize := seal.SealedSize(int64(size))
-	o, err := seal.OpenObject(ctx, s.source(name, sealedSize), sealedSize, s.keys, name)
+	o, err := seal.OpenObject(ctx, s.source(name), sealedSize, s.keys, name)
 	if err != nil {
 		return nil, err
 	}

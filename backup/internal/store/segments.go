@@ -29,7 +29,7 @@ func (s *Store) OpenRange(ctx context.Context, n pack.Name, size uint32, off, en
 
 	name := PackName(n)
 	sealed := seal.SealedSize(int64(size))
-	body, err := seal.ReadStart(ctx, s.source(name, sealed), sealed, end, s.keys, name)
+	body, err := seal.ReadStart(ctx, s.source(name), sealed, end, s.keys, name)
 	if err != nil {
 		return nil, err
 	}
