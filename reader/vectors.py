@@ -199,6 +199,34 @@ class ListedTarget(reader.Target):
         return base64.b64decode(self.paths[name]["bytes"]), self.paths[name]["metadata"]
 
 
+class ListedRepository(reader.Repository):
+    """A repository with only these snapshots. Each is named after its position."""
+
+    def __init__(self, snapshots):
+        self.prefix = ""
+        self.payloads = {
+            f"snapshots/{number:032x}": cbor2.dumps(fields, canonical=True) for number, fields in enumerate(snapshots)
+        }
+        self.target = ListedTarget({"name": name} for name in self.payloads)
+
+    def get(self, name):
+        payload = self.payloads[name]
+        return struct.pack("<BBII", 1, 0, len(payload), len(payload)) + payload
+
+
+def check_versions():
+    """A later release has added to keys 12, 27 and 32. Version 1 drops the additions when it writes another version."""
+    when = "2027-01-09T03:04:05Z"
+    root = b"\x01\x00\x01\x04root\x02" + bytes(43)
+    earlier = {1: bytes(16), 2: when, 3: None}
+    loss = {1: when, 2: when}
+    first = {1: 1, 2: when, 9: root, 27: [earlier | {99: "later"}], 32: loss | {99: "later"}}
+    second = first | {12: [7] + [0] * 10, 17: bytes(16), 18: 1, 27: [earlier], 32: loss}
+
+    for statistics, count in ([7], 1), (second[12] + [1], 1), ([7] + [0] * 9 + [1], 2):
+        equal(len(ListedRepository([first | {12: statistics}, second]).snapshots()), count)
+
+
 def check_endpoint():
     vectors = json.loads((SOURCE / "proxy/testdata/vectors.json").read_bytes())
     target = ListedTarget(vectors["objects"])
@@ -228,6 +256,7 @@ def main():
     check_keyring()
     check_sheets()
     check_layout()
+    check_versions()
     check_endpoint()
 
     if reader.problems:

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"testing"
 	"time"
 
 	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/tree"
 	"coffer/test/testvector"
@@ -43,6 +45,36 @@ func FuzzSnapshot(f *testing.F) {
 			t.Errorf("%x, then %x, %v", once, twice, err)
 		}
 	})
+}
+
+// This release drops what a later one has added to keys 12, 27 and 32. The result is still a version of the snapshot.
+func TestVersionIgnoresAdditions(t *testing.T) {
+	const when = "2027-01-09T03:04:05Z"
+	versionOf := func(stats []int64, unknown map[int]any) version {
+		earlier := map[int]any{1: make([]byte, 16), 2: when, 3: nil}
+		loss := map[int]any{1: when, 2: when}
+		maps.Copy(earlier, unknown)
+		maps.Copy(loss, unknown)
+		root := tree.One(&tree.Entry{Name: "root", Type: tree.Dir})
+
+		raw, err := store.Encoding.Marshal(map[int]any{1: 1, 9: root, 12: stats, 27: []any{earlier}, 32: loss})
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, err := decodeSnapshot(pack.Name{1}, raw)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s.version()
+	}
+
+	want := versionOf([]int64{0: 7, 10: 0}, nil)
+	if versionOf([]int64{7}, nil) != want || versionOf([]int64{0: 7, 11: 1}, map[int]any{99: "later"}) != want {
+		t.Error("a missing or unknown value counts")
+	}
+	if versionOf([]int64{0: 7, 10: 1}, nil) == want {
+		t.Error("the eleventh number does not count")
+	}
 }
 
 // Key 34 is an array of texts, as FORMAT.md says.
