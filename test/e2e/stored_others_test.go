@@ -51,7 +51,7 @@ func TestStoredReleasesInChromium(t *testing.T) {
 	})
 }
 
-// TestStoredReleasesWithReader keeps reader.py, and so the FORMAT.md files, valid for the backups of each release.
+// TestStoredReleasesWithReader keeps reader.py, and so the FORMAT.md files, valid for the data of each release.
 func TestStoredReleasesWithReader(t *testing.T) {
 	need.Programs(t, "/usr/bin/python3")
 	overReleases(t, func(t *testing.T, release string) {
@@ -64,6 +64,7 @@ func TestStoredReleasesWithReader(t *testing.T) {
 			a := unpack(t, release, kind)
 			restoreNewest(a, "target")
 			a.expectFiles("last", "out")
+			a.expectObjectsWithReader(kind)
 		}
 
 		phone := unpack(t, release, "phone")
@@ -71,6 +72,29 @@ func TestStoredReleasesWithReader(t *testing.T) {
 		phone.Sh("mv out/export out/database; mv out/files out/photos")
 		phone.expect("phone", phone.listPhone("out"))
 	})
+}
+
+// expectObjectsWithReader compares the contents of all S3 versions. It ignores their keys, which reader.py escapes.
+func (a *archive) expectObjectsWithReader(kind string) {
+	const lists = `hashes() { grep -aoE '[0-9a-f]{64}' | sort; }
+		hashes <expected/objects >want
+		find s3 -type f -exec sha256sum {} + | hashes >got
+		`
+	if kind == "folder" {
+		a.python("reader.py", "s3", "target", keyFile, "s3")
+		a.Sh(lists + "diff want got")
+		return
+	}
+
+	// A download lacks the envelopes. reader.py reports this, and writes each delete marker as an empty file.
+	reader, err := filepath.Abs("../../reader/reader.py")
+	must(a.T, err)
+	_, errOut, status := a.Run("/usr/bin/python3", "-B", reader, "s3", "target", keyFile, "s3")
+	onlyEnvelopes := fmt.Sprintf("Problems: %d.", strings.Count(errOut, "has no envelope"))
+	if status != 1 || !strings.Contains(errOut, onlyEnvelopes) {
+		a.T.Fatalf("reader.py s3: exit status %d\n%s", status, errOut)
+	}
+	a.Sh(lists + "comm -12 want got | diff want -")
 }
 
 // buildRelease builds coffer from the commit that has stored a release, and returns the folder of the program.

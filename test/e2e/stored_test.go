@@ -206,6 +206,11 @@ func TestStoredReleases(t *testing.T) {
 			a.upload(buckets, "phone")
 			a.usePhones(vault, buckets)
 		})
+		t.Run("phone after an update", func(t *testing.T) {
+			a := unpack(t, release, "phone")
+			a.upload(buckets, "updated-phone")
+			a.updatePhone(buckets)
+		})
 	})
 }
 
@@ -353,13 +358,34 @@ func (a *archive) listPhone(name string) string {
 	return a.Sh("cd " + name + "; sha256sum database/* photos/*")
 }
 
-func (a *archive) usePhones(vault string, buckets *testminio.Server) {
+// updatePhone backs up with the state and the cache of the stored phone. Then a new phone restores this backup.
+func (a *archive) updatePhone(buckets *testminio.Server) {
 	ctx := a.T.Context()
-	status, err := a.phone("phone", buckets).Status()
+	updated := a.phone("phone", buckets)
+	status, err := updated.Status()
 	if err != nil || status.State != appbackup.On || status.Last.IsZero() {
 		a.T.Errorf("after an update of the app, the status is %+v, %v", status, err)
 	}
 
+	// The sealed state has the old address of the vault. So the daily check of the password fails when it is due.
+	// Run returns this error only if it has no other.
+	a.Write("phone/database/messages", "Hello again, Anna!")
+	a.Write("phone/photos/dog.jpg", random(20_000))
+	if err := updated.Run(ctx); err != nil && !strings.Contains(err.Error(), "password") {
+		a.T.Fatal(err)
+	}
+
+	next := a.phone("next", buckets)
+	must(a.T, next.UnlockWithKey(ctx, a.Read(keyFile)))
+	must(a.T, next.Restore(ctx, appbackup.RestoreOptions{}))
+	if got, want := a.listPhone("next"), a.listPhone("phone"); got != want {
+		a.T.Errorf("the new backup gives\n%swant\n%s", got, want)
+	}
+}
+
+// usePhones restores the stored backup on two new phones, with the key and with the password.
+func (a *archive) usePhones(vault string, buckets *testminio.Server) {
+	ctx := a.T.Context()
 	a.replace("note", a.was.Vault, vault)
 	withKey := a.phone("with-key", buckets)
 	must(a.T, withKey.UnlockWithKey(ctx, a.Read(keyFile)))
