@@ -79,6 +79,11 @@ func (a *app) execute(ctx context.Context, args []string) int {
 			return refuseJSON(cmd.CommandPath())
 		}
 		a.owesJSON = a.json
+
+		// cobra checks this only later, and would not report it as wrong usage.
+		if err := cmd.ValidateFlagGroups(); err != nil {
+			return cmd.FlagErrorFunc()(cmd, err)
+		}
 		reportChangedSettings = a.watchSettings()
 		return nil
 	}
