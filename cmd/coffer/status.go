@@ -178,7 +178,10 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 		fmt.Fprintf(t, "\n  %s\n", human.Line(line))
 	}
 	printFindings(t, slices.Concat(s.problems(), s.Findings, s.rehearsed()))
-	return t.Flush()
+	if err := t.Flush(); err != nil {
+		return err
+	}
+	return a.noteOldVote(m)
 }
 
 // endpointLine describes the S3 endpoint. It returns "" if the endpoint is off.
