@@ -14,7 +14,7 @@ import (
 )
 
 // AskForAddress is the advice for a card whose addresses are old.
-const AskForAddress = `If the server is gone, ask a friend for the addresses that "coffer friends" shows. ` +
+const AskForAddress = `If your card has no other address, ask a friend for those that "coffer friends" shows. ` +
 	"Type one of them with the code of your card"
 
 // Find looks for the account of a card. It verifies the answers of the servers before anybody enters a password. The

@@ -67,10 +67,11 @@ var (
 		Icon:   "locked",
 	}
 	byCard = ask.Choice{
-		Value: "card",
-		Name:  "A card and a password",
-		Icon:  "card",
-		Rare:  true,
+		Value:  "card",
+		Name:   "A card and a password",
+		Detail: "The card has a code and addresses.",
+		Icon:   "card",
+		Rare:   true,
 	}
 )
 

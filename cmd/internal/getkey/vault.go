@@ -59,7 +59,7 @@ func (d *Dialog) askCard(ctx context.Context) error {
 
 	_, err := ask.Ask(ctx, d.Face, ask.Question{
 		Title: "Type what is on your card",
-		Text:  "One address is enough. If the card has several, it is safer to type them all, with commas between them.",
+		Text:  "If the card has several addresses, type them all, with commas between them. A server may be off.",
 		Fields: []ask.Field{
 			{Label: "Code", Kind: ask.Code, Check: checkCode},
 			{Label: "Address", Example: "anna.example.org"},
