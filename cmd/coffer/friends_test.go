@@ -186,9 +186,9 @@ func TestOldLinesOnNewComputer(t *testing.T) {
 	recovers := func(status int) string {
 		return newComputer(t).pipe(status, card, "recover", "--yes", "--card", "-", "--password-file", password)
 	}
-	f.says(recovers(exitWrongKey), "ask a friend for the addresses")
+	f.says(recovers(exitWrongKey), "ask a friend for those")
 	other.Stop()
-	f.says(recovers(exitNoVault), "ask a friend for the addresses")
+	f.says(recovers(exitNoVault), "ask a friend for those")
 }
 
 // The paper key does not lead to the vault, so recover says how to find it again.

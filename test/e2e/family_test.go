@@ -233,7 +233,7 @@ func TestFamily(t *testing.T) {
 	anna.laptop.Sh("find /media -name 'card.txt*' -print -delete | grep .") // so that coffer asks for the card
 	anna.loses(anna.pi)
 	newCard := ben.addressOf("Cleo") + " " + strings.Fields(anna.card)[1]
-	anna.recovers("How can you open", anna.card, `server answers at …ask a friend for the addresses that "coffer friends"`, newCard)
+	anna.recovers("How can you open", anna.card, `server answers at …ask a friend for those that "coffer friends"`, newCard)
 	anna.sees("! Your server does not answer.…\n…\n…the line of a new server, into: coffer friends join")
 	anna.types("friends join", askLine, anna.newServer(), "✓ This server replaces your old one.")
 	dayPasses("Anna, Ben and Cleo", anna, ben, cleo)
