@@ -97,7 +97,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, report bool)
 	if a.json {
 		err = a.printJSON(s)
 	} else {
-		err = a.printStatus(m, s)
+		err = errors.Join(a.printStatus(m, s), a.noteOldVote(m))
 	}
 	if err == nil && !s.OK {
 		err = errAttention
@@ -178,10 +178,7 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 		fmt.Fprintf(t, "\n  %s\n", human.Line(line))
 	}
 	printFindings(t, slices.Concat(s.problems(), s.Findings, s.rehearsed()))
-	if err := t.Flush(); err != nil {
-		return err
-	}
-	return a.noteOldVote(m)
+	return t.Flush()
 }
 
 // endpointLine describes the S3 endpoint. It returns "" if the endpoint is off.
