@@ -85,6 +85,7 @@ func (r *Round) postpone(now time.Time) {
 // State is what the backups of a source to one repository remember. Its paths are absolute.
 type State struct {
 	Scanned time.Time            `json:"scanned"` // when the last finished scan began
+	Backup  time.Time            `json:"backup"`  // order of the snapshot that contains the result of this scan
 	Rounds  map[string]Round     `json:"rounds"`  // by the top directory of each file system
 	Found   map[string]time.Time `json:"found"`   // files that differed, and when this was recorded
 
@@ -142,6 +143,7 @@ type Options struct {
 	Repository string    // name of the state in Dir
 	All        bool      // read all files
 	Now        time.Time // when the backup began
+	Parent     time.Time // order of the snapshot from which unchanged files get their content; zero: none
 }
 
 // Plan decides which files one backup reads again. It is safe for concurrent use.
@@ -166,10 +168,17 @@ func NewPlan(o Options) (*Plan, error) {
 	p.last = states[o.Repository]
 	maps.Copy(p.suspects, p.last.Unsaved)
 
-	// If a backup to another repository has found a difference since the last scan for this one, read that file, too.
-	delete(states, o.Repository)
-	for _, other := range states {
-		for path, recorded := range other.Found {
+	// If the result of the last scan is gone, the repository may lack each known difference, also one of its own. The
+	// user may have deleted that backup, or plugged in an older copy of the disk.
+	if o.Parent.Before(p.last.Backup) {
+		p.last.Scanned = time.Time{}
+	} else {
+		delete(states, o.Repository)
+	}
+
+	// Read each file in which a backup has found a difference since the last scan for this repository.
+	for _, state := range states {
+		for path, recorded := range state.Found {
 			if !recorded.Before(p.last.Scanned) {
 				p.suspects[path] = true
 			}
@@ -263,13 +272,14 @@ func (p *Plan) Differs(path string) {
 	p.found = append(p.found, path)
 }
 
-// Save records the result of the backup, which has ended at the time now. Only a finished backup moves the rounds on.
-func (p *Plan) Save(finished bool, now time.Time) error {
+// Save records the result of the backup, which has ended at the time now. backup is the order of its snapshot, or zero
+// if it has not finished. Only a finished backup moves the rounds on.
+func (p *Plan) Save(backup, now time.Time) error {
 	if p.options.Dir == "" {
 		return nil
 	}
 
-	data, err := json.Marshal(p.nextState(finished, now))
+	data, err := json.Marshal(p.nextState(backup, now))
 	if err != nil {
 		return fmt.Errorf("encoding the state of rereading: %w", err)
 	}
@@ -286,12 +296,12 @@ func (p *Plan) Save(finished bool, now time.Time) error {
 }
 
 // nextState returns the state after the backup.
-func (p *Plan) nextState(finished bool, now time.Time) State {
+func (p *Plan) nextState(backup, now time.Time) State {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	// Forget the file systems that no scan has seen for a year.
-	state := State{Scanned: p.last.Scanned, Rounds: make(map[string]Round), Found: make(map[string]time.Time)}
+	state := State{Rounds: make(map[string]Round), Found: make(map[string]time.Time)}
 	maps.Copy(state.Rounds, p.last.Rounds)
 	maps.DeleteFunc(state.Rounds, func(_ string, r Round) bool { return now.Sub(r.Scanned) > Year })
 
@@ -307,7 +317,9 @@ func (p *Plan) nextState(finished bool, now time.Time) State {
 	}
 
 	// After an interruption, the positions stay. Stops counts it only if the rounds have chosen a file.
-	if !finished {
+	if backup.IsZero() {
+		state.Scanned = p.last.Scanned
+		state.Backup = p.last.Backup
 		state.Unsaved = p.unsaved(state.Found)
 		state.Stops = p.last.Stops
 		if slices.ContainsFunc(slices.Collect(maps.Values(p.volumes)), func(v *Volume) bool { return v.rereads }) {
@@ -317,6 +329,7 @@ func (p *Plan) nextState(finished bool, now time.Time) State {
 	}
 
 	state.Scanned = p.options.Now
+	state.Backup = backup
 	for top, v := range p.volumes {
 		v.round.Bytes = v.bytes
 		if v.bytes > 0 {
@@ -334,9 +347,9 @@ func (p *Plan) nextState(finished bool, now time.Time) State {
 func (p *Plan) unsaved(found map[string]time.Time) map[string]bool {
 	unsaved := make(map[string]bool)
 
-	// A file is unsaved if it was so before, or if this scan has recorded it.
+	// A file is unsaved if this scan had to read it, or has recorded it.
 	for path, recorded := range found {
-		if p.last.Unsaved[path] || !recorded.Equal(p.last.Found[path]) {
+		if p.suspects[path] || !recorded.Equal(p.last.Found[path]) {
 			unsaved[path] = true
 		}
 	}

@@ -15,16 +15,19 @@ type source struct {
 	now   time.Time
 	bytes int64
 	weak  bool
+
+	newest map[string]time.Time // order of the newest snapshot, by repository
 }
 
 func newSource(t *testing.T, bytes int64, weak bool) *source {
-	return &source{T: t, dir: t.TempDir(), now: time.Unix(1_700_000_000, 0), bytes: bytes, weak: weak}
+	now := time.Unix(1_700_000_000, 0)
+	return &source{T: t, dir: t.TempDir(), now: now, bytes: bytes, weak: weak, newest: make(map[string]time.Time)}
 }
 
 // begin returns the plan of a scan after a pause, and the files that it reads again.
 func (s *source) begin(repository string, pause time.Duration) (p *Plan, due []string) {
 	s.now = s.now.Add(pause)
-	p, err := NewPlan(Options{Dir: s.dir, Repository: repository, Now: s.now})
+	p, err := NewPlan(Options{Dir: s.dir, Repository: repository, Now: s.now, Parent: s.newest[repository]})
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -40,7 +43,12 @@ func (s *source) begin(repository string, pause time.Duration) (p *Plan, due []s
 }
 
 func (s *source) end(p *Plan, finished bool) {
-	if err := p.Save(finished, s.now); err != nil {
+	var backup time.Time
+	if finished {
+		backup = s.now
+		s.newest[p.options.Repository] = backup
+	}
+	if err := p.Save(backup, s.now); err != nil {
 		s.Fatal(err)
 	}
 }
@@ -100,6 +108,28 @@ func TestDifferenceReachesOtherTargets(t *testing.T) {
 	s.end(p, true)
 	for _, want := range []string{"[/7]", "[]"} {
 		if got := fmt.Sprint(s.scan("cloud", time.Second)); got != want {
+			t.Errorf("the backup reads %s, want %s", got, want)
+		}
+	}
+}
+
+// Otherwise, the next backup would take the old content from the backup before.
+func TestDifferenceOutlastsItsBackup(t *testing.T) {
+	s := newSource(t, 1<<20, false)
+	s.scan("disk", 0)
+	first := s.now
+	p, _ := s.begin("disk", time.Second)
+	p.Differs("/7")
+	s.end(p, true)
+
+	// The backup with the difference is gone. The next one stops, and leaves a checkpoint.
+	s.newest["disk"] = first
+	p, _ = s.begin("disk", time.Second)
+	s.end(p, false)
+	s.newest["disk"] = s.now
+
+	for _, want := range []string{"[/7]", "[]"} {
+		if got := fmt.Sprint(s.scan("disk", time.Second)); got != want {
 			t.Errorf("the backup reads %s, want %s", got, want)
 		}
 	}
