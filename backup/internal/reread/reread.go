@@ -143,7 +143,7 @@ type Options struct {
 	Repository string    // name of the state in Dir
 	All        bool      // read all files
 	Now        time.Time // when the backup began
-	Parent     time.Time // order of the snapshot from which unchanged files get their content; zero: none
+	Parent     time.Time // order of the last complete snapshot from which unchanged files get their content, or zero
 }
 
 // Plan decides which files one backup reads again. It is safe for concurrent use.
