@@ -86,7 +86,7 @@ func (s Text) CardPDF(code string) ([]byte, error) {
 		}
 		p.Ln(1)
 		if len(s.Servers) > 1 {
-			p.text("Any one address is enough.")
+			p.text("Type all addresses, because a server may be off.")
 		}
 		p.text("You need this card together with your password. Keep it with your passport, and do not write the " +
 			"password on it. It opens nothing by itself, but anyone who finds it can use up your ten tries.")

@@ -86,7 +86,7 @@ func TestCardPage(t *testing.T) {
 	_, text := readPDF(t, pdf, err)
 
 	hasAll(t, text, testCode, "Anna's server anna.example.org", "Ben's server 203.0.113.7:7443", "Server cleo.example.org",
-		"Any one address is enough.", "install coffer from "+s.Download, "042 917",
+		"Type all addresses", "install coffer from "+s.Download, "042 917",
 		s.Targets[1].Text+s.Targets[2].Text+"Card and password cannot reach this place")
 }
 
