@@ -23,6 +23,8 @@ const (
 // admission limits the requests that run at once. A client may start another request only if it has fewer running
 // requests than there are free slots. So one client uses at most half of the slots.
 type admission struct {
+	maxWait time.Duration
+
 	mu        sync.Mutex
 	free      int
 	running   map[string]int
@@ -30,13 +32,13 @@ type admission struct {
 }
 
 func newAdmission(slots int) *admission {
-	return &admission{free: slots, running: make(map[string]int), slotFreed: make(chan struct{})}
+	return &admission{maxWait: maxWait, free: slots, running: make(map[string]int), slotFreed: make(chan struct{})}
 }
 
 // enter waits for a free slot. client is the id of the access key. The caller calls leave when its request has ended.
 // After maxWait, the error is [s3.ErrSlowDown].
 func (a *admission) enter(ctx context.Context, client string) (leave func(), err error) {
-	timer := time.NewTimer(maxWait)
+	timer := time.NewTimer(a.maxWait)
 	defer timer.Stop()
 
 	for {

@@ -18,6 +18,7 @@ func TestManyClients(t *testing.T) {
 	const clients, patient, places, size = 1000, 64, 32, 256 << 10
 	w := newBucket(t)
 	w.endpoint.admit = newAdmission(2 * places) // a key gets half of them
+	w.endpoint.admit.maxWait = time.Hour        // a busy machine must not turn a patient client away
 	half := make([]byte, size/2)
 	gate := make(chan struct{})
 	statuses := make(chan int, clients)
