@@ -70,7 +70,7 @@ func (s Text) KeyPDF(key seal.Key) ([]byte, error) {
 		s.drawTargets(p, "The key alone", func(target TargetText) bool { return target.Online })
 		s.drawSteps(p, "Then choose “My recovery sheet”, and type the four lines.")
 		if slices.ContainsFunc(s.Targets, func(target TargetText) bool { return target.OnDisk }) {
-			p.text("If the disk has a file named “Open the photos”, you can also double-click that file.")
+			p.text("Without coffer: if the folder on the disk has a file “Open the photos”, double-click that file.")
 		}
 	})
 }
