@@ -215,7 +215,7 @@ func parseTheft(text string) (time.Time, error) {
 
 // askTheft returns the time when the user last had the old machine, or the zero time if it was not stolen.
 func (a *app) askTheft(ctx context.Context) (time.Time, error) {
-	stolen, err := a.sure(ctx, "Was the old computer stolen?\nA thief could have changed your later backups.")
+	stolen, err := a.sure(ctx, "Was the old computer stolen?\nA thief or a finder could have changed your later backups.")
 	if err != nil || !stolen {
 		return time.Time{}, err
 	}
