@@ -9,7 +9,7 @@ import (
 
 func TestShrunkDumpOfServerAdvisesLoad(t *testing.T) {
 	dump := config.Folder{Path: "/main.sql", Command: []string{"sh", "-c", "pg_dumpall --clean --if-exists"}}
-	if hint := shrunkHint(dump); !strings.Contains(hint, "coffer load /main.sql\nIf this is right") {
+	if hint := shrunkHint(dump); !strings.Contains(hint, "coffer load /main.sql · If you have deleted") {
 		t.Errorf("the advice for a server is %q", hint)
 	}
 
