@@ -23,7 +23,7 @@ const (
 // admission limits the requests that run at once. A client may start another request only if it has fewer running
 // requests than there are free slots. So one client uses at most half of the slots.
 type admission struct {
-	maxWait time.Duration
+	maxWait time.Duration // a field, so that a test can wait longer
 
 	mu        sync.Mutex
 	free      int

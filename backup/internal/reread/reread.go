@@ -139,11 +139,11 @@ const unfinished = ".new"
 
 // Options describe the [Plan] of one backup.
 type Options struct {
-	Dir        string    // contains the states of this source for all repositories; empty: there are no rounds
-	Repository string    // name of the state in Dir
-	All        bool      // read all files
-	Now        time.Time // when the backup began
-	Parent     time.Time // order of the last complete snapshot from which unchanged files get their content, or zero
+	Dir          string    // contains the states of this source for all repositories; empty: there are no rounds
+	Repository   string    // name of the state in Dir
+	All          bool      // read all files
+	Now          time.Time // when the backup began
+	LastComplete time.Time // order of the last complete snapshot that the repository has; zero: none
 }
 
 // Plan decides which files one backup reads again. It is safe for concurrent use.
@@ -170,7 +170,7 @@ func NewPlan(o Options) (*Plan, error) {
 
 	// If the result of the last scan is gone, the repository may lack each known difference, also one of its own. The
 	// user may have deleted that backup, or plugged in an older copy of the disk.
-	if o.Parent.Before(p.last.Backup) {
+	if o.LastComplete.Before(p.last.Backup) {
 		p.last.Scanned = time.Time{}
 	} else {
 		delete(states, o.Repository)

@@ -27,7 +27,7 @@ func newSource(t *testing.T, bytes int64, weak bool) *source {
 // begin returns the plan of a scan after a pause, and the files that it reads again.
 func (s *source) begin(repository string, pause time.Duration) (p *Plan, due []string) {
 	s.now = s.now.Add(pause)
-	p, err := NewPlan(Options{Dir: s.dir, Repository: repository, Now: s.now, Parent: s.newest[repository]})
+	p, err := NewPlan(Options{Dir: s.dir, Repository: repository, Now: s.now, LastComplete: s.newest[repository]})
 	if err != nil {
 		s.Fatal(err)
 	}
