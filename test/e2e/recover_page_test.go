@@ -48,6 +48,7 @@ func TestRecoverPage(t *testing.T) {
 	}
 	m.Write("docs/Pictures/Italy/img_0.jpg", photo(7))
 	m.Write("docs/Recipes/<img src=x onerror=alert(1)>", "")
+	m.Sh("ln -s Pictures docs/link; ln -s ../IMG_1.jpg docs/Pictures/Italy/link")
 	m.Sh("cd docs/Pictures; head -c 9M /dev/urandom >Wedding.mp4; touch -d 2021-06-01 *.* Italy/*; touch -d 2019-06-01 IMG_5.jpg; mkdir ../../Downloads")
 	sheets := m.makeSheets()
 	m.Sh("sed -i 's/SIM card:/& 1948/' docs/For*/Letter.txt")
@@ -173,9 +174,10 @@ func TestRecoverPage(t *testing.T) {
 	wait("history.back(), partSize = 5e6, partFiles = 9, window.confirm = () => true") // the film is larger than a ZIP file
 	press("Save everything", "")
 	sees("docs/Recipes/damaged.pdf cannot be read")
+	sees("Left out: 2 shortcuts")
 	saved("Wedding.mp4", "cmp Wedding.mp4 ../docs/Pictures/Wedding.mp4")
 	saved("docs, part 1.zip", "python3 -m zipfile -e *1.zip .")
-	saved("docs, part 2.zip", `python3 -m zipfile -e *2.zip .; rm docs/Recipes/_img*; diff -r -x '<img*' -x Wedding.mp4 -x damaged.pdf docs ../docs; test -z "$(find . -name 'damaged*')"`)
+	saved("docs, part 2.zip", `python3 -m zipfile -e *2.zip .; rm docs/Recipes/_img*; diff -r -x '<img*' -x link -x Wedding.mp4 -x damaged.pdf docs ../docs; test -z "$(find . -name 'damaged*')"`)
 
 	// The paper key works, too. The user may also choose a folder above the backups.
 	openWithPaperKey := func(folder string) {
