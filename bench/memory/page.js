@@ -34,7 +34,7 @@ async function main() {
 
 	await program.choose(filesIn(target));
 	const {tops} = JSON.parse(await program.paper(fs.readFileSync(keyFile, "utf8")));
-	const entries = JSON.parse(await program.list(tops.find(top => top.name === "photos").id));
+	const {children: entries} = JSON.parse(await program.list(tops.find(top => top.name === "photos").id));
 	for (const folder of entries.filter(entry => entry.dir).slice(0, 3)) {
 		await program.list(folder.id);
 	}
