@@ -48,6 +48,7 @@ func TestLastLoss(t *testing.T) {
 		{Time: at(3), Loss: Loss{To: at(2), Files: 50}},
 		{Time: at(6), Loss: Loss{To: at(1)}},
 		{Time: at(4), Loss: Loss{To: at(999)}},
+		{Time: at(8), Loss: Loss{To: at(7)}, Incomplete: true},
 	}
 	if _, in := LastLoss(all); in != all[0] {
 		t.Errorf("got the loss %+v", in.Loss)
