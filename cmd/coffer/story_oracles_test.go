@@ -304,6 +304,9 @@ func (w *world) follow(command, dir string, folders []string) (fileSet, []report
 	if slices.Contains(args, "--at") {
 		w.noteReplaced(r)
 	}
+	if slices.Contains(args, "--lost") && w.anyDrive((*drive).inDrawer) {
+		w.noteReplacedNoise(r)
+	}
 	home := os.Getenv("HOME")
 	if home == w.pc.home {
 		w.adopt()
@@ -319,6 +322,24 @@ func (w *world) noteReplaced(r reply) {
 		for _, moved := range restored.Replaced {
 			data, err := os.ReadFile(moved.To)
 			w.must(err)
+			w.replaced[moved.From] = string(data)
+		}
+	}
+}
+
+// noteReplacedNoise records the encrypted files that "restore --lost" has moved to Replaced. The user may have accepted
+// them, but only a disk in the drawer knows this.
+func (w *world) noteReplacedNoise(r reply) {
+	var result restoreResult
+	w.decode(r, &result)
+	if result.Lost == nil {
+		return
+	}
+
+	for _, moved := range result.Lost.Replaced {
+		data, err := os.ReadFile(moved.To)
+		w.must(err)
+		if strings.HasPrefix(string(data), noise()[:noiseHeader]) {
 			w.replaced[moved.From] = string(data)
 		}
 	}

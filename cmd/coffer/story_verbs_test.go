@@ -918,10 +918,13 @@ func (w *world) ransom(n int) {
 	})
 }
 
+// noiseHeader is the number of bytes with which all results of noise begin.
+const noiseHeader = 256
+
 // noise returns encrypted content. Random bytes would look like a known format or like text once in some thousand
 // files, which is a documented limit. So no byte repeats, and no signature begins with the first one.
 func noise() string {
-	data := make([]byte, 256)
+	data := make([]byte, noiseHeader)
 	for i := range data {
 		data[i] = byte(i) + 0x90
 	}
