@@ -31,7 +31,7 @@ type record struct {
 	somewhere floors        // what a ✓ in the status has promised, on any of the disks
 	lastGood  []*madeBackup // of pics on each disk, before the present accident
 
-	replaced fileSet // what the user has moved to Replaced with a restore, by its former absolute path
+	replaced fileSet // the files that a restore has moved to Replaced, by their former absolute paths
 
 	bucket bucketRecord
 	vault  vaultRecord
