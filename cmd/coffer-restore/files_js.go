@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"maps"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall/js"
@@ -41,6 +42,9 @@ func targetsIn(list js.Value) (all []*files) {
 
 	found := make(map[string]*files)
 	for path, file := range byPath {
+		// WebAssembly has no preemption. Without a yield, no collection ends, and the garbage of this loop piles up.
+		runtime.Gosched()
+
 		match := inRepository.FindStringSubmatch(path)
 		if match == nil {
 			continue
