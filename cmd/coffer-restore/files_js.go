@@ -42,7 +42,7 @@ func targetsIn(list js.Value) (all []*files) {
 
 	found := make(map[string]*files)
 	for path, file := range byPath {
-		// WebAssembly has no preemption. Without a yield, no collection ends, and the garbage of this loop piles up.
+		// WebAssembly has no preemption. Without a yield, a collection may not end before this loop does.
 		runtime.Gosched()
 
 		match := inRepository.FindStringSubmatch(path)
