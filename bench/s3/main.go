@@ -57,6 +57,7 @@ func run(t *testing.T) {
 		samples, gib := bench.Samples{}, float64(w.size)*float64(w.count)/(1<<30)
 		for i := range *reps * len(targets) {
 			o := targets[(i+i/len(targets))%len(targets)] // in each repetition, another target begins
+			emptyTrash(m, server)
 			bench.TouchMemory(m, w.size*int64(w.count))
 			began, before := time.Now(), bench.Used(o.process).CPU
 			must(t, w.run(o))
@@ -83,6 +84,12 @@ func run(t *testing.T) {
 		return coffer.request("GET", "bench?list-type=2", nil, "") == nil
 	})
 	bench.Note("rebuild/ms-per-1000-objects", time.Since(began).Seconds()*1e6/float64(objects))
+}
+
+// emptyTrash deletes the objects that a workload has replaced. MinIO keeps them for minutes, and they would fill the
+// disk in memory.
+func emptyTrash(m *testuser.Machine, server *testminio.Server) {
+	m.Sh("rm -rf " + server.Dir + "/.minio.sys/tmp/.trash/*")
 }
 
 // report prints the results of a workload, and checks those that have a limit.
