@@ -89,7 +89,7 @@ func run(t *testing.T) {
 // emptyTrash deletes the objects that a workload has replaced. MinIO keeps them for minutes, and they would fill the
 // disk in memory.
 func emptyTrash(m *testuser.Machine, server *testminio.Server) {
-	m.Sh("rm -rf " + server.Dir + "/.minio.sys/tmp/.trash/*")
+	m.Must("bash", "-c", `rm -rf -- "$1"/.minio.sys/tmp/.trash/*`, "-", server.Dir)
 }
 
 // report prints the results of a workload, and checks those that have a limit.
