@@ -71,7 +71,7 @@ func (state *sourceState) includeEarlier(all []*snapshot.Snapshot) {
 	from := state.Loss.From
 	for _, s := range all {
 		endsInside := s.Loss.To.After(from) && s.Loss.To.Before(state.Loss.To)
-		closes := func(o *snapshot.Snapshot) bool { return !o.Loss.Open() && o.Loss.From.Equal(s.Loss.From) }
+		closes := func(o *snapshot.Snapshot) bool { return o.ClosesLoss() && o.Loss.From.Equal(s.Loss.From) }
 		if !s.Loss.Open() || !endsInside || slices.ContainsFunc(all, closes) {
 			continue
 		}
