@@ -170,11 +170,15 @@ func (m *idMap) changes() []report.NewOwner {
 		if same || id == osfs.UnknownID {
 			continue
 		}
+
+		// The number of a missing name stays only if it is free; see find.
+		keptNumber := m.known[id] == id && now == id
 		all = append(all, report.NewOwner{
-			Group: m.kind == "group",
-			Was:   cmp.Or(was, strconv.FormatUint(uint64(id), 10)),
-			Now:   cmp.Or(m.name(now), strconv.FormatUint(uint64(now), 10)),
-			You:   m.kind == "user" && now == m.self,
+			Group:     m.kind == "group",
+			Was:       cmp.Or(was, strconv.FormatUint(uint64(id), 10)),
+			Now:       cmp.Or(m.name(now), strconv.FormatUint(uint64(now), 10)),
+			You:       m.kind == "user" && now == m.self,
+			NoAccount: keptNumber,
 		})
 	}
 	return all

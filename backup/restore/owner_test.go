@@ -27,7 +27,8 @@ func TestNewOwners(t *testing.T) {
 		{"same name with another number", free, "daemon", ""},
 		{"same number without a name", free, "", ""},
 		{"number of somebody else", daemon, "anna", "The restored files of the user anna now belong to you (root)."},
-		{"number of nobody", free, "anna", "The restored files of the user anna now belong to the user 54321."},
+		{"number of nobody", free, "anna", "The restored files of the user anna keep the ID 54321, " +
+			"but this machine has no such user. Create anna with this ID."},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			f := newFixture(t)

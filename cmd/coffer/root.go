@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer"
+	"coffer/backup/report"
 	"coffer/cmd/internal/getkey"
 	"coffer/internal/ask"
 	"coffer/internal/config"
@@ -32,6 +33,9 @@ type app struct {
 
 	// planned are the settings that a running setup will write.
 	planned *config.User
+
+	// namedOwners are the changes of owners that this command has printed.
+	namedOwners []report.NewOwner
 }
 
 const rootHelp = `coffer backs up this machine, encrypted, to disks, buckets and SSH servers.

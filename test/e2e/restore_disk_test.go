@@ -108,7 +108,7 @@ func TestFolderHasSpecification(t *testing.T) {
 		usr/bin/coffer backup; rmdir outside`)
 }
 
-// A restore says who owns the files now. In its own user namespace, it cannot give files to other users.
+// A restore says once who owns the files now. In its own user namespace, it cannot give files to other users.
 func TestRestoreNamesNewOwner(t *testing.T) {
 	need.Root(t)
 	need.Namespaces(t)
@@ -117,7 +117,7 @@ func TestRestoreNamesNewOwner(t *testing.T) {
 	m.Sh(`mkdir docs up; touch docs/a docs/b docs/c; chown 12345:12345 docs/*`)
 	m.Must("coffer", "setup", "--yes", "--folder", m.Path("docs"), "--target", m.Path("up"), "--paper-key", m.Path("paper.key"))
 	m.Must("coffer", "backup")
-	out, errOut, code := m.Run("unshare", "-r", "coffer", "restore", m.Path("docs"), "--to", m.Path("out"))
+	out, errOut, code := m.Run("unshare", "-r", "coffer", "restore", "docs/a", "docs/b", "--to", m.Path("out"))
 	const want = "The restored files of the user 12345 now belong to you (root)."
 	if code != 0 || !strings.Contains(out, "✓") || strings.Count(out, want) != 1 || strings.Contains(errOut, "!") {
 		t.Errorf("exit status %d\n%s%s", code, out, errOut)
