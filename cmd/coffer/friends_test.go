@@ -241,6 +241,23 @@ func TestGuestOfAnotherFriend(t *testing.T) {
 	f.says(ben.coffer(exitOK, "friends", "remove", "Dora"), "✓ Dora is removed.")
 }
 
+// The status reports a damaged file of the vault in each of its forms, and its advice works.
+func TestDamagedVaultFile(t *testing.T) {
+	f := newFamily(t)
+	anna := f.founder()
+	file := anna.write(".local/state/coffer/vault", "")
+
+	const advice = "vault is damaged…Move this file away…coffer friends join"
+	for _, args := range [][]string{{"status"}, {"status", "--json"}, {"status", "--full"}} {
+		out := anna.coffer(exitFailed, args...)
+		f.says(strings.ReplaceAll(out, "\n", " "), advice)
+	}
+
+	testfiles.Must(t, os.Remove(file))
+	f.pair(anna)
+	anna.coffer(exitOK, "password", "--try", "--password-file", anna.write("password", vaultPassword))
+}
+
 // After "key replace", each screen names the next step, until the new key has the vote.
 func TestVoteMovesToNewKey(t *testing.T) {
 	f := newFamily(t)
@@ -248,6 +265,7 @@ func TestVoteMovesToNewKey(t *testing.T) {
 	const oldKey = "○ Your old key still has your vote"
 	f.says(ben.coffer(exitOK, "key", "replace", "--paper-key", filepath.Join(t.TempDir(), "key")), oldKey)
 	f.says(ben.coffer(exitFailed, "status"), oldKey) // it fails because no service runs
+	f.says(ben.coffer(exitFailed, "status", "--json"), "your old key still has your vote")
 	f.says(ben.coffer(exitOK, "friends"), oldKey+`…"coffer friends invite Ben"`)
 
 	f.says(ben.joins(exitOK, anna.invites("Ben")), "○ Your new key needs your server.")

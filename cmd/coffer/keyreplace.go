@@ -175,19 +175,11 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 	}
 	ready += "\n  The older backups stay. To delete them when the new ones are complete: coffer forget --old-key"
 	incomplete := a.syncKeyToTargets(ctx, m, ready)
-	return errors.Join(incomplete, a.storeCardOrRecovery(ctx, &f.password, m), a.noteOldVote(m))
-}
-
-// noteOldVote tells the user if the vote among the friends of the vault still belongs to the old key.
-func (a *app) noteOldVote(m *machine.Machine) error {
-	votes, err := m.VaultClient().OldKeyVotes()
-	if errors.Is(err, client.ErrNoVault) {
-		return nil
+	cardErr := a.storeCardOrRecovery(ctx, &f.password, m)
+	if !a.json {
+		printFindings(a.out, checkup.Vote(m))
 	}
-	if votes {
-		a.printText("○ Your old key still has your vote in the vault. To see how to move it: coffer friends")
-	}
-	return err
+	return errors.Join(incomplete, cardErr)
 }
 
 // syncKeyToTargets tells the targets about the newest key, concludes with the text done, and says which targets still

@@ -75,6 +75,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, report bool)
 	} else {
 		s.Findings = append(checkup.Keys(m), checkup.DiskRisks(m)...)
 		s.Findings = append(s.Findings, machine.SharesLeftOut(m.Settings.Folders)...)
+		s.Findings = append(s.Findings, checkup.Vote(m)...)
 	}
 	s.Findings = append(s.Findings, checkup.Undumped(ctx, m)...)
 	s.Findings = append(s.Findings, checkup.Differed(m)...)
@@ -97,7 +98,7 @@ func (a *app) status(ctx context.Context, m *machine.Machine, full, report bool)
 	if a.json {
 		err = a.printJSON(s)
 	} else {
-		err = errors.Join(a.printStatus(m, s), a.noteOldVote(m))
+		err = a.printStatus(m, s)
 	}
 	if err == nil && !s.OK {
 		err = errAttention

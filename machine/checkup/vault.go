@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
@@ -32,7 +33,7 @@ func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 	f := &vaultFindings{Machine: m, hasPaper: m.Ring.Profile().Has(keyring.MethodPaper)}
 	r, err := v.Check(ctx)
 	if err != nil {
-		f.Fail("vault", err, "")
+		f.Fail("vault", err, errhint.Of(err))
 		return nil, f.Findings
 	}
 
@@ -55,6 +56,20 @@ func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 		f.OK("vault", "you can use the vault, and have no password there yet")
 	}
 	return r, f.Findings
+}
+
+// Vote returns a finding if the user's vote in the vault still belongs to an older key, or if this machine's file of
+// the vault cannot be read. It asks no server. The findings of [Vault] cover both cases.
+func Vote(m *machine.Machine) (f machine.Findings) {
+	oldKeyVotes, err := m.VaultClient().OldKeyVotes()
+	switch {
+	case errors.Is(err, client.ErrNoVault):
+	case err != nil:
+		f.Fail("vault", err, errhint.Of(err))
+	case oldKeyVotes:
+		f.OK(Joining, `your old key still has your vote in the vault. "coffer friends" says how to move it`)
+	}
+	return f
 }
 
 // VaultUsed returns when a process has last used the vault on this machine.
