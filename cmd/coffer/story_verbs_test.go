@@ -850,7 +850,7 @@ func (w *world) shutDownDuringBackup(n int) {
 	w.stopService()
 	w.interrupted = true
 	w.checkpoint = true
-	w.edit(pick(n, "docs/big", "docs/big", "docs/inner/big"))
+	w.edit(pick(n, "docs/big", "pics/big", "docs/inner/big"))
 	w.sim.locked(func() { w.sim.slowFile = "big" })
 	w.startService()
 	w.sleep(slowOpening / 2)
