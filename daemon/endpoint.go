@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"fmt"
 	"time"
 
 	"coffer/internal/human"
@@ -19,6 +20,24 @@ type EndpointHealth struct {
 	Error     string    `json:"error,omitempty"`     // why it fails
 	LastWrite time.Time `json:"last_write,omitzero"` // when a program last stored something; absent after a restart
 	Bytes     int64     `json:"bytes,omitempty"`     // of its objects at the target, at the last daily comparison
+
+	// WithoutBackup lists the buckets that the settings do not back up. This is no problem, because a bucket may contain
+	// a cache, or the backups of another program.
+	WithoutBackup []string `json:"without_backup,omitempty"`
+}
+
+// BackupAdvice says which buckets have no backup, and how to add one. It returns "" if there is no such bucket.
+func (h EndpointHealth) BackupAdvice() string {
+	if len(h.WithoutBackup) == 0 {
+		return ""
+	}
+
+	first := h.WithoutBackup[0]
+	subject := fmt.Sprintf("The bucket %q is", first)
+	if others := len(h.WithoutBackup) - 1; others > 0 {
+		subject = fmt.Sprintf("The bucket %q and %s are", first, human.Count(others, "other"))
+	}
+	return subject + " not backed up. To change this: coffer s3 add " + first
 }
 
 // String returns the state for people, such as "works, last write 2 minutes ago".

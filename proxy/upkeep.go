@@ -56,19 +56,37 @@ func (p *Endpoint) Check(ctx context.Context, read objects.Selection, giveUp boo
 
 // Damage returns the damage that earlier checks and reads have found. It does not wait, so the result is empty while
 // the store is not open, or is being closed.
-func (p *Endpoint) Damage() Damage {
+func (p *Endpoint) Damage() (damage Damage) {
+	p.ifOpen(func(s *objects.Store) {
+		// After an error, closeIfStale replaces the damaged index.
+		damage.Lost, _ = s.Lost()
+		damage.Foreign = s.Foreign()
+	})
+	return damage
+}
+
+// Buckets returns the names of all buckets in the index, sorted. Like [Endpoint.Damage], it does not wait.
+func (p *Endpoint) Buckets() (names []string) {
+	p.ifOpen(func(s *objects.Store) {
+		// After an error, closeIfStale replaces the damaged index.
+		_ = s.Buckets(func(name string, _ *index.Bucket) bool {
+			names = append(names, name)
+			return true
+		})
+	})
+	return names
+}
+
+// ifOpen calls do with the store, unless the store is not open, or is being closed.
+func (p *Endpoint) ifOpen(do func(*objects.Store)) {
 	if !p.storeInUse.TryRLock() {
-		return Damage{}
+		return
 	}
 	defer p.storeInUse.RUnlock()
-	s := p.open.Load()
-	if s == nil {
-		return Damage{}
-	}
 
-	// After an error, closeIfStale replaces the damaged index.
-	lost, _ := s.Lost()
-	return Damage{Lost: lost, Foreign: s.Foreign()}
+	if s := p.open.Load(); s != nil {
+		do(s)
+	}
 }
 
 // LastSize returns [objects.Store.LastSize], or 0 while the store is not open.

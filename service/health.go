@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
 
 	"coffer/daemon"
+	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -168,7 +170,7 @@ func explainFailure(t *machine.Target, err error) (reason, remedy string) {
 }
 
 // health describes the endpoint. It returns nil if the endpoint is off.
-func (runner *endpointRunner) health() *daemon.EndpointHealth {
+func (runner *endpointRunner) health(settings *config.User) *daemon.EndpointHealth {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
 
@@ -180,6 +182,7 @@ func (runner *endpointRunner) health() *daemon.EndpointHealth {
 	}
 	s := runner.active.health.status(runner.active.target)
 	s.Bytes = runner.active.LastSize()
+	s.WithoutBackup = slices.DeleteFunc(runner.active.Buckets(), settings.BacksUpBucket)
 	return &s
 }
 

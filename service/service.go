@@ -186,7 +186,7 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 func (s *service) Status() daemon.Status {
 	st := s.Daemon.Status()
 	st.Endpoint = s.s3.url()
-	st.EndpointHealth = s.s3.health()
+	st.EndpointHealth = s.s3.health(s.Machine().Settings)
 	return st
 }
 

@@ -107,7 +107,7 @@ func (a *app) container(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if backsUpBucket(m.Settings, c.bucket) {
+	if m.Settings.BacksUpBucket(c.bucket) {
 		serve()
 	}
 

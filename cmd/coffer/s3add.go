@@ -120,7 +120,7 @@ func (a *app) addBucket(ctx context.Context, m *machine.Machine, name string) (*
 		return nil, err
 	}
 
-	if !backsUpBucket(m.Settings, name) {
+	if !m.Settings.BacksUpBucket(name) {
 		if err := config.Add(a.configFile, &config.User{Folders: []config.Folder{{Bucket: name}}}); err != nil {
 			return nil, err
 		}
@@ -149,10 +149,6 @@ func hasBucketKey(s3 *config.S3, name string) (bool, error) {
 		return false, hint(err, "Choose another name, or remove it: coffer s3 key remove "+name)
 	}
 	return true, nil
-}
-
-func backsUpBucket(u *config.User, name string) bool {
-	return slices.ContainsFunc(u.Folders, func(f config.Folder) bool { return f.Bucket == name })
 }
 
 // urlInContainers returns the address at which containers on this machine reach the endpoint.

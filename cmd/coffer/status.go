@@ -178,6 +178,9 @@ func (a *app) printStatus(m *machine.Machine, s status) error {
 	if line := s.endpointLine(&m.Settings.S3); line != "" {
 		fmt.Fprintf(t, "\n  %s\n", human.Line(line))
 	}
+	if advice := s.bucketAdvice(); advice != "" {
+		fmt.Fprintf(t, "  ○ %s\n", human.Line(advice))
+	}
 	printFindings(t, slices.Concat(s.problems(), s.Findings, s.rehearsed()))
 	return t.Flush()
 }
@@ -193,6 +196,14 @@ func (s *status) endpointLine(s3 *config.S3) string {
 		return fmt.Sprintf("The S3 endpoint %v.", s.Service.EndpointHealth)
 	}
 	return fmt.Sprintf("The S3 endpoint at %s %v.", s.Service.Endpoint, s.Service.EndpointHealth)
+}
+
+// bucketAdvice names the buckets of the S3 endpoint that are not backed up. It returns "" if none is known.
+func (s *status) bucketAdvice() string {
+	if s.Service == nil || s.Service.EndpointHealth == nil {
+		return ""
+	}
+	return s.Service.EndpointHealth.BackupAdvice()
 }
 
 // problems returns the service's problems that neither the headline nor the findings mention.

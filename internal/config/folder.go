@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,6 +39,11 @@ func (f Folder) NoticesLosses() bool { return f.Losses == nil || *f.Losses }
 
 // OnDisk reports whether Path exists on this machine, and not only in the backups.
 func (f *Folder) OnDisk() bool { return len(f.Command) == 0 && f.Bucket == "" }
+
+// BacksUpBucket reports whether one of the folders is this bucket of the S3 endpoint.
+func (u *User) BacksUpBucket(name string) bool {
+	return slices.ContainsFunc(u.Folders, func(f Folder) bool { return f.Bucket == name })
+}
 
 // FolderName shortens an absolute path in the home folder, for example to "~/Documents". The short form stays the same
 // if the home folder moves.

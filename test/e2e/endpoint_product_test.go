@@ -166,6 +166,27 @@ func TestAddBucket(t *testing.T) {
 	m.says(1, []string{"coffer s3 add photos"}, "restore", "/s3/photos")
 }
 
+// The status names each bucket that a program has created, until the user has followed its advice.
+func TestStatusNamesBucketWithoutBackup(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.setUpS3(m.Path("disk"))
+	_, c := m.serveS3("photos")
+	must(t, c.MakeBucket(t.Context(), "films", minio.MakeBucketOptions{}))
+	must(t, putObject(t, c, "photos", "cat", "a cat"))
+
+	m.Shows(0, `"films" and 1 other are not backed up. To change this: coffer s3 add films`, "coffer", "status")
+	m.Must("coffer", "s3", "add", "films")
+	m.Shows(0, `The bucket "photos" is not backed up. To change this: coffer s3 add photos`, "coffer", "status")
+	m.Must("coffer", "s3", "add", "photos")
+	if out := m.Must("coffer", "status"); strings.Contains(out, "coffer s3 add") {
+		t.Errorf("all buckets are backed up, but the status says:\n%s", out)
+	}
+
+	m.Must("coffer", "backup")
+	m.Shows(0, "a cat", "coffer", "restore", "/s3/photos/cat", "--to", "-")
+}
+
 // The last backup is from before "s3 on". A new machine recovers from another target, and still finds the objects.
 func TestEndpointAfterOldSettings(t *testing.T) {
 	t.Parallel()
