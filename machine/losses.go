@@ -107,6 +107,18 @@ func (m *Machine) Losses(ctx context.Context) (open []loss.Notice) {
 	return open
 }
 
+// AwaitLost keeps the open losses of these folders open until all their files are back; see [loss.Cache.AwaitAll].
+func (m *Machine) AwaitLost(ctx context.Context, folders []string) {
+	for _, n := range m.Losses(ctx) {
+		if !slices.Contains(folders, n.Source) {
+			continue
+		}
+		if err := m.losses.AwaitAll(m.history(), n); err != nil {
+			m.Log.Warn("a backup may close the loss before its last files are back", zap.Error(err))
+		}
+	}
+}
+
 // Pins returns the pins that protect backups from the rules in [keep]. These are the pins of this machine at all
 // targets, also at offline ones, and pins for the backups with files that have gone recently. It makes no request.
 func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {

@@ -363,10 +363,11 @@ func (j *Judgment) recountLoss(ctx context.Context) {
 	mayBeAbsent := j.now.Incomplete || (j.state.Loss.Absent && j.KeepsMounts)
 
 	found, err := Find(ctx, q)
+	awaitsMore := j.state.awaitsAll() && len(found.Lost) > 0
 	switch {
 	case err != nil:
 		j.watch.repo.Log.Warn("the lost files cannot be counted", zap.String("source", j.now.Source), zap.Error(err))
-	case found.Resolved() && !mayBeAbsent:
+	case found.Resolved() && !mayBeAbsent && !awaitsMore:
 		j.closeLoss()
 	case found.Complete && len(found.Lost) > 0:
 		j.state.Loss.Files = int64(len(found.Lost))

@@ -314,6 +314,35 @@ func TestLostFileIsNewerOnOfflineDisk(t *testing.T) {
 	}
 }
 
+// Only the disk in the drawer has the newest photo. A backup runs before the user can follow the advice.
+func TestLossWaitsForItsLastFile(t *testing.T) {
+	const newest = "files/album/newest.jpg"
+	p := withPhotos(t)
+	p.addSecond()
+	p.run(exitOK, "backup")
+	p.write(newest, "the newest photo")
+	p.backsUpWithout("second")
+	p.check(os.RemoveAll(p.path("files/album")))
+	p.backsUpWithout("target")
+
+	p.check(os.Rename(p.path("target"), p.path("drawer")))
+	p.hasGap("Connect it, then: coffer restore --lost", exitIncomplete, "restore", "--lost")
+	p.hasAlbum("")
+	p.check(os.Rename(p.path("drawer"), p.path("target")))
+	p.hasGap("1 file disappeared", exitIncomplete, "backup")
+
+	p.run(exitOK, "restore", "--lost")
+	p.hasFile(newest, "the newest photo")
+	p.run(exitOK, "backup")
+
+	// The next loss closes as usual, although the user does without one photo.
+	p.check(os.Rename(p.path("files/album"), p.path("trash")))
+	p.run(exitIncomplete, "backup")
+	p.check(os.Rename(p.path("trash"), p.path("files/album")))
+	p.check(os.Remove(p.path(newest)))
+	p.run(exitOK, "backup")
+}
+
 // The deletion of a single photo may be the beginning of a loss.
 func TestKeepSparesRecentlyGoneFiles(t *testing.T) {
 	p := withPhotos(t)

@@ -99,6 +99,12 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 
 	err := h.writeLost(ctx, parts, o, &done.Restored)
 	done.Gaps = report.Distinct(append(done.Gaps, FailedGaps(done.Failed)...))
+
+	// The user will try again, for example with another disk. No backup must close the loss before that.
+	incomplete := err != nil || len(done.Gaps) > 0
+	if incomplete && h.ofThisMachine() {
+		h.Target.Machine.AwaitLost(context.WithoutCancel(ctx), done.Sources)
+	}
 	return done, err
 }
 
