@@ -360,8 +360,15 @@ func (w *world) getCard(flag string) {
 		return
 	}
 
-	// After ten tries, the service may have replaced the card.
+	// During an outage, this machine cannot know that a recovery on another one has replaced the card.
 	card := w.cardIn(r)
+	replacedElsewhere := w.pc.card != v.card && slices.Contains(v.oldCards, card)
+	if flag == "--card" && v.down && replacedElsewhere {
+		w.pc.card = card
+		return
+	}
+
+	// After ten tries, the service may have replaced the card.
 	switch renew := flag == "--new-card"; {
 	case renew && (card == v.card || v.down):
 		w.complain("--new-card succeeds, but the old card stays", "%s", r)
