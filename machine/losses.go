@@ -25,6 +25,9 @@ func newLossCache(settings *config.User) *loss.Cache {
 	return &loss.Cache{Dir: filepath.Join(settings.CacheDir, "losses")}
 }
 
+// LossCache returns what this machine remembers about the losses of its folders.
+func (m *Machine) LossCache() *loss.Cache { return m.losses }
+
 // lossOptions returns the options with which a backup of f to repo notices losses.
 func (m *Machine) lossOptions(f config.Folder, repo *Repository, accept bool) loss.Options {
 	return loss.Options{
@@ -105,18 +108,6 @@ func (m *Machine) Losses(ctx context.Context) (open []loss.Notice) {
 		}
 	}
 	return open
-}
-
-// AwaitLost keeps the open losses of these folders open until all their files are back; see [loss.Cache.AwaitAll].
-func (m *Machine) AwaitLost(ctx context.Context, folders []string) {
-	for _, n := range m.Losses(ctx) {
-		if !slices.Contains(folders, n.Source) {
-			continue
-		}
-		if err := m.losses.AwaitAll(m.history(), n); err != nil {
-			m.Log.Warn("a backup may close the loss before its last files are back", zap.Error(err))
-		}
-	}
 }
 
 // Pins returns the pins that protect backups from the rules in [keep]. These are the pins of this machine at all

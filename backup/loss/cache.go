@@ -21,8 +21,8 @@ import (
 // files. It also repeats what the snapshots say about the last backup and the last loss, so that a backup need not
 // list the other targets.
 //
-// The files may be lost at any time. Then only the sum of the last small backups is forgotten, and the calls of
-// [Cache.AwaitAll]. The zero value keeps the states in memory. A Cache is safe for concurrent use.
+// The files may be lost at any time. Then only the sum of the last small backups is forgotten, and the notes of
+// [Cache.BeginRestore]. The zero value keeps the states in memory. A Cache is safe for concurrent use.
 type Cache struct {
 	Dir string // private folder; it is created if necessary
 
@@ -39,11 +39,7 @@ type sourceState struct {
 	Ahead   time.Duration `cbor:"5,keyasint"` // how far the order is ahead of the clock
 	Pinned  time.Time     `cbor:"6,keyasint"` // the last complete backup that has set a pin
 	List    list          `cbor:"7,keyasint"`
-	Awaited time.Time     `cbor:"8,keyasint"` // Loss.To at the last call of [Cache.AwaitAll]
 }
-
-// awaitsAll reports whether [Cache.AwaitAll] was called for the last loss, which may have widened since.
-func (state sourceState) awaitsAll() bool { return state.Awaited.After(state.Loss.From) }
 
 // absorb updates state with the newest pin and the newest loss in all, which are snapshots of its source.
 func (state *sourceState) absorb(all []*snapshot.Snapshot) {
@@ -100,9 +96,6 @@ func (state sourceState) merge(other sourceState) sourceState {
 	if other.Pinned.After(state.Pinned) {
 		state.Pinned = other.Pinned
 	}
-	if other.Awaited.After(state.Awaited) {
-		state.Awaited = other.Awaited
-	}
 	return state
 }
 
@@ -153,14 +146,6 @@ func (c *Cache) Notice(history, source string, known func() []*snapshot.Snapshot
 	state = current.merge(state)
 	c.remember(source, state)
 	return state.notice(source)
-}
-
-// AwaitAll keeps a loss open until all its files are back, or the user accepts it. Otherwise, a few deleted files may
-// remain; see [Found.Resolved]. n is a result of [Cache.Notice]. After an error, this lasts until the process ends.
-func (c *Cache) AwaitAll(history string, n Notice) error {
-	state, _ := c.load(history, n.Source)
-	state.Awaited = n.To
-	return c.update(n.Source, state)
 }
 
 // Pins returns a pin for the open loss of a source, and for the last backups that had the files in its list. now is the

@@ -26,6 +26,10 @@ type Query struct {
 
 	LeftOut     func(name string) bool // reports whether Now lacks a path only because backups leave it out; may be nil
 	MountsMayGo bool                   // the files of a mount that has gone are deleted, not absent
+
+	// Restoring means that a restore may have brought back only a part of the files. Then each of its remaining entries
+	// is lost, counted or not. Otherwise, a project would count as back as soon as it has its .git again.
+	Restoring bool
 }
 
 // File is a gone file, and the backup with its newest version that is not garbled.
@@ -131,15 +135,24 @@ func (q *Query) haveAll(ctx context.Context, backups []Side, found Found) bool {
 		return true
 	}
 
-	// Files may have come back since they were counted. So count them as of the first backup that reports the loss.
+	// Files may have come back since they were counted.
+	then, err := q.findAsReported(ctx, backups)
+	return err == nil && then.Complete
+}
+
+// findAsReported is like find, but as of the first complete backup that reports the loss. The result is complete if it
+// has as many files as this backup says. It is empty if backups lack such a backup.
+func (q *Query) findAsReported(ctx context.Context, backups []Side) (Found, error) {
 	reports := func(b Side) bool { return !b.Incomplete && b.Loss.Open() && b.Loss.To.Equal(q.Loss.To) }
 	i := slices.IndexFunc(backups, reports)
 	if i < 0 {
-		return false
+		return Found{}, nil
 	}
+
 	then := Query{Loss: backups[i].Loss, Now: backups[i], Elsewhere: q.Elsewhere, MountsMayGo: q.MountsMayGo}
 	found, err := then.find(ctx, backups[:i])
-	return err == nil && int64(len(found.Lost)) >= then.Loss.Files
+	found.Complete = int64(len(found.Lost)) >= then.Loss.Files
+	return found, err
 }
 
 func sortSides(all []Side) {
@@ -153,6 +166,7 @@ type finder struct {
 	files       map[string]*File  // the best version of each gone file, by path
 	edited      map[string]bool   // counted files that have a new version
 	original    map[string]bool   // gone files that the last good backup has
+	awaited     map[string]bool   // with Restoring: the entries that a restore of the reported loss brings back
 	noise       map[string]string // for each file with noise under a new name, the file that it has replaced
 	comparisons []*comparison     // of each backup of the loss with the present one
 	failed      error
@@ -173,9 +187,18 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 		files:    make(map[string]*File),
 		edited:   make(map[string]bool),
 		original: make(map[string]bool),
+		awaited:  make(map[string]bool),
 		noise:    make(map[string]string),
 	}
 	f.lostVersions = sync.OnceValue(func() map[string]tree.Time { return f.newestLostVersions(ctx, backups) })
+
+	if q.Restoring {
+		var then Found
+		then, f.failed = q.findAsReported(ctx, backups)
+		for _, file := range slices.Concat(then.Lost, then.Along) {
+			f.awaited[file.Path] = true
+		}
+	}
 
 	// backups[:end] belong to the loss.
 	end := len(backups)
@@ -424,16 +447,20 @@ func (f *finder) result(ctx context.Context) (Found, error) {
 
 // classify returns those of files that are lost, and those that went along with them. A counted file is lost, unless it
 // was deleted and copies has found its content in the present backup. Any other file goes along if it is absent, was
-// garbled by ransomware, or was deleted in the same [Gone.scope] as a lost file.
+// garbled by ransomware, or was deleted in the same [Gone.scope] as a lost file. Query.Restoring adds to the lost
+// files.
 func (f *finder) classify(files []File, copies *search) (lost, along []File) {
 	var rest []File
 	scopes := make(map[string]bool)
 	for _, file := range files {
 		hasCopy := file.Kind == Deleted && copies.has(file.content)
-		if file.Counted && !hasCopy {
+		switch {
+		case file.Counted && !hasCopy:
 			lost = append(lost, file)
 			scopes[file.scope()] = true
-		} else {
+		case f.awaited[file.Path]:
+			lost = append(lost, file)
+		default:
 			rest = append(rest, file)
 		}
 	}

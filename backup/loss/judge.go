@@ -355,6 +355,7 @@ func (j *Judgment) recountLoss(ctx context.Context) {
 		ListErr:     j.watch.publisher.ListErr,
 		LeftOut:     j.watch.options.LeftOut,
 		MountsMayGo: j.watch.options.MountsMayGo,
+		Restoring:   j.watch.options.Cache.Restoring(j.Notice()),
 	}
 	q.Backups = slices.DeleteFunc(all, func(b Side) bool { return b.Source != j.now.Source })
 
@@ -363,7 +364,7 @@ func (j *Judgment) recountLoss(ctx context.Context) {
 	mayBeAbsent := j.now.Incomplete || (j.state.Loss.Absent && j.KeepsMounts)
 
 	found, err := Find(ctx, q)
-	awaitsMore := j.state.awaitsAll() && len(found.Lost) > 0
+	awaitsMore := q.Restoring && len(found.Lost) > 0
 	switch {
 	case err != nil:
 		j.watch.repo.Log.Warn("the lost files cannot be counted", zap.String("source", j.now.Source), zap.Error(err))

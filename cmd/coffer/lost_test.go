@@ -314,13 +314,13 @@ func TestLostFileIsNewerOnOfflineDisk(t *testing.T) {
 	}
 }
 
-// Only the disk in the drawer has the newest photo. A backup runs before the user can follow the advice.
-func TestLossWaitsForItsLastFile(t *testing.T) {
-	const newest = "files/album/newest.jpg"
-	p := withPhotos(t)
+// restoresAllBut loses the album, and restores it while the only disk with its newest file is in the drawer. Then she
+// connects this disk, and a backup runs before she can follow the advice.
+func (p *person) restoresAllBut(newest string) {
+	p.t.Helper()
 	p.addSecond()
 	p.run(exitOK, "backup")
-	p.write(newest, "the newest photo")
+	p.write(newest, "the newest file")
 	p.backsUpWithout("second")
 	p.check(os.RemoveAll(p.path("files/album")))
 	p.backsUpWithout("target")
@@ -330,16 +330,39 @@ func TestLossWaitsForItsLastFile(t *testing.T) {
 	p.hasAlbum("")
 	p.check(os.Rename(p.path("drawer"), p.path("target")))
 	p.hasGap("1 file disappeared", exitIncomplete, "backup")
+}
 
-	p.run(exitOK, "restore", "--lost")
-	p.hasFile(newest, "the newest photo")
-	p.run(exitOK, "backup")
+func TestLossWaitsForItsLastFile(t *testing.T) {
+	for _, tt := range []struct{ name, old, newest string }{
+		{"photo", "files/album/old.jpg", "files/album/new.jpg"},
+		{"file in a working tree", "files/album/.git/old", "files/album/new.jpg"},
+		{"commit", "files/album/.git/old", "files/album/.git/new"},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			p := withPhotos(t)
+			p.write(tt.old, "an old file")
+			p.restoresAllBut(tt.newest)
 
-	// The next loss closes as usual, although the user does without one photo.
+			p.run(exitOK, "restore", "--lost")
+			p.hasFile(tt.newest, "the newest file")
+
+			// After a complete restore, she may delete a few files.
+			p.check(os.Remove(p.path(photoName(0))))
+			p.run(exitOK, "backup")
+		})
+	}
+}
+
+// The user gives up the rest of one loss. The next loss closes as usual, although she does without a photo.
+func TestIncompleteRestoreHoldsOnlyItsLoss(t *testing.T) {
+	p := withPhotos(t)
+	p.restoresAllBut("files/album/new.jpg")
+	p.run(exitOK, "backup", "--accept")
+
 	p.check(os.Rename(p.path("files/album"), p.path("trash")))
 	p.run(exitIncomplete, "backup")
 	p.check(os.Rename(p.path("trash"), p.path("files/album")))
-	p.check(os.Remove(p.path(newest)))
+	p.check(os.Remove(p.path(photoName(0))))
 	p.run(exitOK, "backup")
 }
 

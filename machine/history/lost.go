@@ -14,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"go.uber.org/zap"
+
 	"coffer/backup/choose"
 	"coffer/backup/loss"
 	"coffer/backup/osfs"
@@ -81,6 +83,7 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 	}
 
 	var parts []lostPart
+	var losses []loss.Notice
 	for _, l := range h.lastLosses(o.Path) {
 		now := h.addInherited(&l)
 		if !l.Open() || (o.Path == "" && h.removed(l.Source)) {
@@ -92,20 +95,47 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 			return done, err
 		}
 		parts = append(parts, more...)
+		losses = append(losses, l.Notice)
 	}
 	if len(done.Sources) == 0 {
 		return done, ErrNoLoss
 	}
 
+	// After a gap or an interruption, the user will try again. No backup must close the loss before that.
+	release := h.holdOpen(losses, o)
 	err := h.writeLost(ctx, parts, o, &done.Restored)
 	done.Gaps = report.Distinct(append(done.Gaps, FailedGaps(done.Failed)...))
-
-	// The user will try again, for example with another disk. No backup must close the loss before that.
-	incomplete := err != nil || len(done.Gaps) > 0
-	if incomplete && h.ofThisMachine() {
-		h.Target.Machine.AwaitLost(context.WithoutCancel(ctx), done.Sources)
+	if err == nil && len(done.Gaps) == 0 {
+		release()
 	}
 	return done, err
+}
+
+// holdOpen keeps losses open until all their files are back, or until the caller calls release. It only logs errors,
+// because a full disk with the cache must not stop the restore o.
+func (h *History) holdOpen(losses []loss.Notice, o RestoreOptions) (release func()) {
+	if o.To != "" || !h.ofThisMachine() {
+		return func() {}
+	}
+
+	// The restore of one path does not complete an earlier restore.
+	m := h.Target.Machine
+	if o.Path != "" {
+		losses = slices.DeleteFunc(slices.Clone(losses), m.LossCache().Restoring)
+	}
+
+	for _, n := range losses {
+		if err := m.LossCache().BeginRestore(n); err != nil {
+			m.Log.Warn("a backup may close the loss before its last files are back", zap.Error(err))
+		}
+	}
+	return func() {
+		for _, n := range losses {
+			if err := m.LossCache().EndRestore(n); err != nil {
+				m.Log.Warn("the loss stays open while any of its files is missing", zap.Error(err))
+			}
+		}
+	}
 }
 
 // ofThisMachine reports whether this machine is set up, and the user has not selected a machine by its name.
