@@ -130,8 +130,8 @@ func (m *idMap) noteRefused(wanted, got uint32) {
 	m.instead[wanted] = got
 }
 
-// changes returns the users and groups whose files have another owner now. It leaves out a group that has the name of
-// such a user, because many systems give each user a group.
+// changes returns the users and groups whose files have another owner now. It leaves out a group that follows such a
+// user, because many systems give each user a group.
 func (o *owners) changes() []report.NewOwner {
 	if !osfs.HasOwners {
 		return nil
@@ -139,9 +139,15 @@ func (o *owners) changes() []report.NewOwner {
 
 	users := o.users.changes()
 	groups := slices.DeleteFunc(o.groups.changes(), func(group report.NewOwner) bool {
-		return slices.ContainsFunc(users, func(user report.NewOwner) bool { return user.Was == group.Was })
+		return slices.ContainsFunc(users, func(user report.NewOwner) bool { return follows(group, user) })
 	})
 	return append(users, groups...)
+}
+
+// follows reports whether the change of a group goes without saying after that of a user. If the user has to be
+// created, the group must need the same ID.
+func follows(group, user report.NewOwner) bool {
+	return group.Was == user.Was && (!user.NoAccount || group.Now == user.Now)
 }
 
 // changes returns the owners in the snapshot whose files belong to somebody else now.

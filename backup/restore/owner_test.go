@@ -52,6 +52,26 @@ func TestNewOwners(t *testing.T) {
 	}
 }
 
+// A service often has different IDs for its user and its group. The test must run as root.
+func TestMissingGroupWithAnotherID(t *testing.T) {
+	need.Root(t)
+	const uid, gid = 54321, 54329
+	f := newFixture(t)
+	must(t, os.Chown(f.dir, uid, gid))
+	f.backup()
+	f.saved.Users = map[uint32]string{uid: "jelly"}
+	f.saved.Groups = map[uint32]string{gid: "jelly"}
+
+	got := f.restore(func(o *Options) { o.To = filepath.Join(t.TempDir(), "copy") }).NewOwners
+	want := []report.NewOwner{
+		{Was: "jelly", Now: "54321", NoAccount: true},
+		{Was: "jelly", Now: "54329", NoAccount: true, Group: true},
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 // The folder of the backup gets its owner by name, like the files in it. The test must run as root.
 func TestOwnerOfTopFolder(t *testing.T) {
 	need.Root(t)
