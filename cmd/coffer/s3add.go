@@ -146,7 +146,8 @@ func hasBucketKey(s3 *config.S3, name string) (bool, error) {
 	}
 	if k.Rights == "read" || !slices.Equal(k.Buckets, []string{name}) {
 		err := usagef("there is an access key %q already, which has other rights", name)
-		return false, hint(err, "Choose another name, or remove it: coffer s3 key remove "+name)
+		return false, hint(err, fmt.Sprintf("For a new bucket, choose another name.\n"+
+			"To back up a bucket that exists, add these lines with coffer config edit:\n[[folder]]\nbucket = %q", name))
 	}
 	return true, nil
 }

@@ -178,6 +178,12 @@ func TestStatusNamesBucketWithoutBackup(t *testing.T) {
 	m.Shows(0, `"films" and 1 other are not backed up. To change this: coffer s3 add films`, "coffer", "status")
 	m.Must("coffer", "s3", "add", "films")
 	m.Shows(0, `The bucket "photos" is not backed up. To change this: coffer s3 add photos`, "coffer", "status")
+
+	// The command must not replace the key of a program.
+	m.Must("coffer", "s3", "key", "add", "photos")
+	m.Shows(2, `bucket = "photos"`, "coffer", "s3", "add", "photos")
+	m.Must("coffer", "s3", "key", "remove", "photos")
+
 	m.Must("coffer", "s3", "add", "photos")
 	if out := m.Must("coffer", "status"); strings.Contains(out, "coffer s3 add") {
 		t.Errorf("all buckets are backed up, but the status says:\n%s", out)
