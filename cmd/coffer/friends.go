@@ -126,7 +126,7 @@ func (a *app) showFriends(ctx context.Context, m *machine.Machine, table bool) e
 func (a *app) printVaultReport(r *client.Report, found []machine.Finding, table bool) error {
 	if r == nil {
 		if len(found) > 0 {
-			return errors.New(found[0].Text)
+			return errorOf(found[0])
 		}
 		return client.ErrNoVault
 	}
@@ -184,6 +184,9 @@ func markOf(f machine.Finding) string {
 	}
 	return "!"
 }
+
+// errorOf converts a failed check to an error, with its fix as the hint.
+func errorOf(f machine.Finding) error { return hint(errors.New(f.Text), f.Fix) }
 
 // printVaultFindings prints each finding with its advice. It drops the advice to run "coffer friends", because this
 // output is the same.

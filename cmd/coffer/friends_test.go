@@ -241,21 +241,25 @@ func TestGuestOfAnotherFriend(t *testing.T) {
 	f.says(ben.coffer(exitOK, "friends", "remove", "Dora"), "✓ Dora is removed.")
 }
 
-// The status reports a damaged file of the vault in each of its forms, and its advice works.
+// Commands report a damaged file of the vault, and their advice works.
 func TestDamagedVaultFile(t *testing.T) {
 	f := newFamily(t)
 	anna := f.founder()
 	file := anna.write(".local/state/coffer/vault", "")
 
 	const advice = "vault is damaged…Move this file away…coffer friends join"
-	for _, args := range [][]string{{"status"}, {"status", "--json"}, {"status", "--full"}} {
-		out := anna.coffer(exitFailed, args...)
+	for _, args := range [][]string{{"status"}, {"status", "--json"}, {"status", "--full"}, {"friends"}} {
+		out := anna.pipe(exitFailed, "", args...)
 		f.says(strings.ReplaceAll(out, "\n", " "), advice)
 	}
 
 	testfiles.Must(t, os.Remove(file))
 	f.pair(anna)
 	anna.coffer(exitOK, "password", "--try", "--password-file", anna.write("password", vaultPassword))
+
+	// This is CBOR's null, which decodes without an error.
+	anna.write(".local/state/coffer/vault", "\xf6")
+	f.says(anna.pipe(exitFailed, "", "key", "replace", "--paper-key", filepath.Join(t.TempDir(), "key")), "is damaged")
 }
 
 // After "key replace", each screen names the next step, until the new key has the vote.

@@ -110,7 +110,7 @@ func (a *app) keyReplace(ctx context.Context, m *machine.Machine, f *replaceFlag
 	if asks && ctx.Err() == nil {
 		err = errors.Join(err, a.offerMove(ctx, m))
 	}
-	answer := keyReplaced{outcome: outcomeAfter(err), Findings: checkup.Keys(m)}
+	answer := keyReplaced{outcome: outcomeAfter(err), Findings: append(checkup.Keys(m), checkup.Vote(m)...)}
 	if f.password.registration != nil {
 		answer.Card = f.password.registration.Card.String()
 	}
@@ -175,11 +175,18 @@ func (a *app) newKey(ctx context.Context, m *machine.Machine, f *replaceFlags) e
 	}
 	ready += "\n  The older backups stay. To delete them when the new ones are complete: coffer forget --old-key"
 	incomplete := a.syncKeyToTargets(ctx, m, ready)
-	cardErr := a.storeCardOrRecovery(ctx, &f.password, m)
-	if !a.json {
-		printFindings(a.out, checkup.Vote(m))
+	return errors.Join(incomplete, a.storeCardOrRecovery(ctx, &f.password, m), a.noteOldVote(m))
+}
+
+// noteOldVote tells the user if the vote among the friends of the vault still belongs to the old key. It returns an
+// error if it cannot tell.
+func (a *app) noteOldVote(m *machine.Machine) error {
+	found := checkup.Vote(m)
+	if len(found) > 0 && found[0].State == "failed" {
+		return errorOf(found[0])
 	}
-	return errors.Join(incomplete, cardErr)
+	a.printVaultFindings(found)
+	return nil
 }
 
 // syncKeyToTargets tells the targets about the newest key, concludes with the text done, and says which targets still
