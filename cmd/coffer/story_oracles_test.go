@@ -707,7 +707,10 @@ func (w *world) differsFromSaved(path string, d *drive) bool {
 func (w *world) judgeRecoveryAfterTick(r reply) {
 	for _, g := range w.gaps(r) {
 		unknowable := g.Kind == "offline" || w.anyDrive((*drive).isDamaged)
-		if !unknowable {
+
+		// The status is about this machine. The replaced one may have saved other files since.
+		aboutTwin := g.Kind == "other machine" && w.twin
+		if !unknowable && !aboutTwin {
 			w.complain(fmt.Sprintf("status shows ✓, but recover has the gap %q", g.Kind), "%s", g.Text)
 		}
 	}
