@@ -243,6 +243,9 @@ func (w *world) explainsFailure(target, folder string) bool {
 // advice matches a command in a hint that gets files back. The paths in stories need no quotes.
 var advice = regexp.MustCompile(`coffer (restore(?: (?:--at [0-9a-f]+|--from '[^']+'|--from \S+|--[a-z][a-z-]*|[~/]\S*[^\s.]))+)`)
 
+// adviceToAdd matches the first step of a hint whose backup is on a disk that the settings lack.
+var adviceToAdd = regexp.MustCompile(`First add "(\w+)" again`)
+
 // judgeRestore judges a command that has restored folders into dir. It follows the advice of each gap.
 func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 	gaps, done := w.judgeGaps(r)
@@ -259,6 +262,10 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 		}
 		followed[command[1]] = true
 
+		if add := adviceToAdd.FindStringSubmatch(gaps[i].Hint); add != nil && !followed[add[0]] {
+			followed[add[0]] = true
+			w.requireCause(w.coffer("target", "add", w.path("media", add[1])), w.anyDrive((*drive).faulty))
+		}
 		files, more := w.follow(command[1], dir, folders)
 		results = append(results, files)
 		gaps = append(gaps, more...)
