@@ -14,7 +14,8 @@ import (
 // WriteFile atomically replaces the file at path. When it returns nil, the new content is durable. After an error, the
 // old file is unchanged, unless only the final sync of the folder has failed. Then path has the new content, but a
 // crash may bring the old content back. The umask does not apply to perm. If root writes into the folder of another
-// user, the file belongs to that user, because the programs of that user must be able to read it.
+// user, the file belongs to that user, because the programs of that user must be able to read it. An existing
+// file keeps its group, if the system allows this.
 func WriteFile(path string, data []byte, perm os.FileMode) (err error) {
 	f, err := os.CreateTemp(filepath.Dir(path), tempPrefix(path)+"*")
 	if err != nil {
@@ -33,6 +34,8 @@ func WriteFile(path string, data []byte, perm os.FileMode) (err error) {
 		// If this fails, the file belongs to root.
 		_ = f.Chown(uid, gid)
 	}
+	keepGroup(f, path)
+
 	err = writeAndSync(f, data, perm)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err

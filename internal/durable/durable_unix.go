@@ -22,6 +22,15 @@ func OtherOwner(dir string) (uid, gid int) {
 	return int(st.Uid), int(st.Gid)
 }
 
+// keepGroup gives f the group of the file at path, if that file exists, and this process may do so.
+func keepGroup(f *os.File, path string) {
+	var old syscall.Stat_t
+	if syscall.Lstat(path, &old) == nil {
+		// If this fails, the file has the group of a new file.
+		_ = f.Chown(-1, int(old.Gid))
+	}
+}
+
 // SyncNames is like [SyncDir], for an open folder.
 func SyncNames(dir *os.File) error {
 	err := dir.Sync()

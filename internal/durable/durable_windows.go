@@ -12,6 +12,9 @@ import (
 // Windows, a new file has the access rights of its folder.
 func OtherOwner(string) (uid, gid int) { return 0, 0 }
 
+// keepGroup does nothing, for the same reason.
+func keepGroup(*os.File, string) {}
+
 // SyncNames is like [SyncDir], for an open folder.
 func SyncNames(dir *os.File) error {
 	path, err := windows.UTF16PtrFromString(dir.Name())
