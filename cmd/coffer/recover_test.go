@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"coffer/backup/snapshot"
+	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/test/testfiles"
@@ -282,4 +283,21 @@ func TestRecoverWithoutFiles(t *testing.T) {
 
 	hide(t, old.path("second"))
 	failsToRecover(old, `! "second" does not answer, and may have newer backups.`, exitIncomplete, "--no-files")
+}
+
+// After a new host name, an unchanged folder has a backup under both names, and the former name is no rival.
+func TestRenamedMachine(t *testing.T) {
+	p := withPhotos(t)
+	for _, name := range []string{"former", "present"} {
+		p.check(config.Edit(p.open().File, func(u *config.User) { u.Host = name }))
+		p.run(exitOK, "backup")
+	}
+
+	for _, name := range []string{"former", "present"} {
+		p.run(exitOK, "restore", p.path("files"), "--from", name, "--to", p.path(name))
+		p.hasAlbum(name)
+	}
+
+	next, _ := p.successor(exitOK)
+	next.hasAlbum("")
 }

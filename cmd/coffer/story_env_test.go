@@ -53,6 +53,7 @@ type simulation struct {
 
 	mu        sync.Mutex
 	booted    time.Time
+	host      string          // "": the first host name
 	plugged   map[string]bool // by the name of the disk
 	full      map[string]bool // by the name of the disk
 	mountedAt uint64          // inode of the only mount point inside a folder
@@ -115,8 +116,11 @@ func (s *simulation) locked(use func()) {
 	use()
 }
 
-// Hostname is the same for all machines, which is the harder case for coffer.
-func (s *simulation) Hostname() string { return "laptop" }
+// Hostname is the same for all machines, which is the harder case for coffer. Only the verb rename changes it.
+func (s *simulation) Hostname() (name string) {
+	s.locked(func() { name = cmp.Or(s.host, "laptop") })
+	return name
+}
 
 func (s *simulation) Logger() *zap.Logger { return s.logger }
 

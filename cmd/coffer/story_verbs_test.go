@@ -53,6 +53,7 @@ var verbs = map[string]func(w *world, n int){
 	"dump":     (*world).toggleDump,
 	"newkey":   (*world).replaceKey,
 	"oldkey":   (*world).forgetOldKey,
+	"rename":   (*world).rename,
 
 	// Time passes.
 	"wait":  func(w *world, n int) { w.wait(17*time.Minute, n%3 == 0) },
@@ -505,6 +506,12 @@ func (w *world) keepLess(n int) {
 	w.pc.keep = rules
 	w.must(config.Edit(w.pc.settingsFile(), func(u *config.User) { u.Keep = rules }))
 	w.sleep(3 * w.sim.SettingsInterval())
+}
+
+// rename changes the host name. Before a recovery, this gives the new machine another name than the old one.
+func (w *world) rename(n int) {
+	w.stopService()
+	w.sim.locked(func() { w.sim.host = pick(n, "desktop", "notebook", "laptop") })
 }
 
 // toggleDump adds the output of a command to the settings. Later, it lets this command fail, or work again.

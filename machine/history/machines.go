@@ -10,7 +10,7 @@ import (
 
 // Machines lists the machines that have backups in h: those with the newest key first, and then the last used first.
 // The backups of a machine include those of the machines that it replaced. A replaced machine is listed only if it has
-// made new backups since.
+// made new backups since. But each host name has an entry of its own, so that the user can still select a former one.
 func (h *History) Machines() (found []*History) {
 	// The newest backup that belongs to no machine yet is the last backup of the next machine.
 	all := h.Backups
@@ -50,9 +50,11 @@ func (h *History) Machines() (found []*History) {
 }
 
 // Rivals reports whether other may have newer files of the same machine: both continue the same backups, and have
-// made their own since. The backups of a thief do not count.
+// made their own since. The backups of a thief do not count, and neither do those of h under a former host name.
 func (h *History) Rivals(other *History) bool {
-	return h.newest().Related(other.newest()) && !h.newest().KnowsStolen(other.newest())
+	mine := h.newest()
+	theirs := other.newest()
+	return mine.Related(theirs) && !mine.Continues(theirs) && !mine.KnowsStolen(theirs)
 }
 
 // machinesNamed returns the machines with a name. The name is a host name, or [History.Name] from any target.
