@@ -362,7 +362,8 @@ func (w *world) getCard(flag string) {
 
 	// During an outage, this machine cannot know that a recovery on another one has replaced the card.
 	card := w.cardIn(r)
-	replacedElsewhere := w.pc.card != v.card && slices.Contains(v.oldCards, card)
+	lastShownHere := slices.Index(v.oldCards, w.pc.card)
+	replacedElsewhere := lastShownHere >= 0 && slices.Contains(v.oldCards[lastShownHere:], card)
 	if flag == "--card" && v.down && replacedElsewhere {
 		w.pc.card = card
 		return
