@@ -78,6 +78,11 @@ func (s *search) lookIn(ctx context.Context, b Side) error {
 
 // see examines one file, and records its path under each of its fingerprints that is wanted.
 func (s *search) see(name string, e *tree.Entry) {
+	// A killed restore may have left the whole content under a temporary name. The file is still missing.
+	if tree.IsTemporary(e.Name) {
+		return
+	}
+
 	c := contentOf(e, s.key)
 	fingerprints := c.fingerprints(s.key)
 	if s.otherKeys {

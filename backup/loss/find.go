@@ -27,9 +27,9 @@ type Query struct {
 	LeftOut     func(name string) bool // reports whether Now lacks a path only because backups leave it out; may be nil
 	MountsMayGo bool                   // the files of a mount that has gone are deleted, not absent
 
-	// Restoring means that a restore may have brought back only a part of the files. Then each of its remaining entries
-	// is lost, counted or not. Otherwise, a project would count as back as soon as it has its .git again.
-	Restoring bool
+	// RestoreBegan is the result of [Cache.RestoreBegan]. Each entry that this restore still lacks is lost, counted or
+	// not. Otherwise, a project would count as back as soon as it has its .git again.
+	RestoreBegan time.Time
 }
 
 // File is a gone file, and the backup with its newest version that is not garbled.
@@ -45,6 +45,9 @@ type Found struct {
 	// Along are the entries that went with the lost files, but do not count: links, empty files, second copies, and the
 	// files in managed directories. Without them, a deleted project would come back without its history.
 	Along []File
+
+	// Awaited are the entries of an incomplete restore, also those that are back. They are not sorted.
+	Awaited []File
 
 	Noise    []File // the files that have replaced garbled files under other names; only Path and In are set
 	Edited   int    // number of other counted files that have changed
@@ -78,6 +81,7 @@ func (f Found) Below(dir string) Found {
 	outside := func(file File) bool { return !within(dir, file.Path) }
 	f.Lost = slices.DeleteFunc(slices.Clone(f.Lost), outside)
 	f.Along = slices.DeleteFunc(slices.Clone(f.Along), outside)
+	f.Awaited = slices.DeleteFunc(slices.Clone(f.Awaited), outside)
 
 	// Noise next to a single file belongs to it.
 	renamed := make(map[string]bool)
@@ -135,24 +139,15 @@ func (q *Query) haveAll(ctx context.Context, backups []Side, found Found) bool {
 		return true
 	}
 
-	// Files may have come back since they were counted.
-	then, err := q.findAsReported(ctx, backups)
-	return err == nil && then.Complete
-}
-
-// findAsReported is like find, but as of the first complete backup that reports the loss. The result is complete if it
-// has as many files as this backup says. It is empty if backups lack such a backup.
-func (q *Query) findAsReported(ctx context.Context, backups []Side) (Found, error) {
+	// Files may have come back since they were counted. So count them as of the first backup that reports the loss.
 	reports := func(b Side) bool { return !b.Incomplete && b.Loss.Open() && b.Loss.To.Equal(q.Loss.To) }
 	i := slices.IndexFunc(backups, reports)
 	if i < 0 {
-		return Found{}, nil
+		return false
 	}
-
 	then := Query{Loss: backups[i].Loss, Now: backups[i], Elsewhere: q.Elsewhere, MountsMayGo: q.MountsMayGo}
 	found, err := then.find(ctx, backups[:i])
-	found.Complete = int64(len(found.Lost)) >= then.Loss.Files
-	return found, err
+	return err == nil && int64(len(found.Lost)) >= then.Loss.Files
 }
 
 func sortSides(all []Side) {
@@ -166,7 +161,7 @@ type finder struct {
 	files       map[string]*File  // the best version of each gone file, by path
 	edited      map[string]bool   // counted files that have a new version
 	original    map[string]bool   // gone files that the last good backup has
-	awaited     map[string]bool   // with Restoring: the entries that a restore of the reported loss brings back
+	awaited     map[string]bool   // the paths of Found.Awaited
 	noise       map[string]string // for each file with noise under a new name, the file that it has replaced
 	comparisons []*comparison     // of each backup of the loss with the present one
 	failed      error
@@ -192,14 +187,6 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 	}
 	f.lostVersions = sync.OnceValue(func() map[string]tree.Time { return f.newestLostVersions(ctx, backups) })
 
-	if q.Restoring {
-		var then Found
-		then, f.failed = q.findAsReported(ctx, backups)
-		for _, file := range slices.Concat(then.Lost, then.Along) {
-			f.awaited[file.Path] = true
-		}
-	}
-
 	// backups[:end] belong to the loss.
 	end := len(backups)
 	for end > 1 && backups[end-1].Order().After(q.Loss.To) {
@@ -219,9 +206,15 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 		}
 	})
 
+	awaited, awaitedErr := f.awaitedFiles(ctx, backups)
+	for _, file := range awaited {
+		f.awaited[file.Path] = true
+	}
+
 	found, err := f.result(ctx)
 	found.LastGood = backups[0]
-	return found, errors.Join(f.failed, err)
+	found.Awaited = awaited
+	return found, errors.Join(f.failed, awaitedErr, err)
 }
 
 // newestLostVersions returns the mtime of the newest sound version of each file that has been deleted, garbled or
@@ -447,8 +440,7 @@ func (f *finder) result(ctx context.Context) (Found, error) {
 
 // classify returns those of files that are lost, and those that went along with them. A counted file is lost, unless it
 // was deleted and copies has found its content in the present backup. Any other file goes along if it is absent, was
-// garbled by ransomware, or was deleted in the same [Gone.scope] as a lost file. Query.Restoring adds to the lost
-// files.
+// garbled by ransomware, or was deleted in the same [Gone.scope] as a lost file. An awaited file is always lost.
 func (f *finder) classify(files []File, copies *search) (lost, along []File) {
 	var rest []File
 	scopes := make(map[string]bool)

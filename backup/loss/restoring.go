@@ -1,24 +1,31 @@
 package loss
 
 import (
+	"context"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
+	"coffer/backup/tree"
 	"coffer/internal/durable"
 )
 
-// BeginRestore notes that a restore of the lost files begins. Until [Cache.EndRestore], this loss closes only if all
-// its files are back, or if the user accepts it. Without Dir, nothing is noted.
+// This file keeps a loss open while its restore is incomplete. Decision 0222 has the reasons.
+
+// BeginRestore notes that a restore of the lost files begins, unless an earlier one has not ended. present is the order
+// of the backup that lacks the files. Until [Cache.EndRestore], the loss closes only if all these files are back, or if
+// the user accepts it. Without Dir, nothing is noted.
 //
 // The note has a file of its own, because the service may write the state of the source at the same time.
-func (c *Cache) BeginRestore(n Notice) error {
-	if c.Dir == "" {
+func (c *Cache) BeginRestore(n Notice, present time.Time) error {
+	if c.Dir == "" || !c.RestoreBegan(n).IsZero() {
 		return nil
 	}
 	if err := durable.MkdirAll(c.Dir, 0o700); err != nil {
 		return err
 	}
-	return durable.WriteFile(c.restoreFile(n.Source), []byte(n.To.Format(time.RFC3339Nano)), 0o600)
+	return durable.WriteFile(c.restoreFile(n.Source), []byte(present.Format(time.RFC3339Nano)), 0o600)
 }
 
 // EndRestore removes the note of [Cache.BeginRestore].
@@ -29,20 +36,78 @@ func (c *Cache) EndRestore(n Notice) error {
 	return os.RemoveAll(c.restoreFile(n.Source))
 }
 
-// Restoring reports whether a restore of this loss has begun, and has not ended. The loss may have widened since. A
-// note that cannot be read counts as lost, like each file of the cache.
-func (c *Cache) Restoring(n Notice) bool {
+// RestoreBegan returns the order that [Cache.BeginRestore] has noted for this loss, or the zero time. The loss may have
+// widened since. A note that cannot be read counts as lost, like each file of the cache.
+func (c *Cache) RestoreBegan(n Notice) time.Time {
 	if c.Dir == "" {
-		return false
+		return time.Time{}
 	}
 	note, err := os.ReadFile(c.restoreFile(n.Source))
 	if err != nil {
-		return false
+		return time.Time{}
 	}
 
 	// The note may be left from an earlier loss.
-	to, err := time.Parse(time.RFC3339Nano, string(note))
-	return err == nil && to.After(n.From)
+	order, err := time.Parse(time.RFC3339Nano, string(note))
+	if err != nil || !order.After(n.From) {
+		return time.Time{}
+	}
+	return order
 }
 
 func (c *Cache) restoreFile(source string) string { return c.file(source) + "-restore" }
+
+// awaitedFiles returns the entries that the incomplete restore was to bring back, also those that are back now. backups
+// are as for [Query.find], and f has compared them. After an error, the result may lack entries.
+func (f *finder) awaitedFiles(ctx context.Context, backups []Side) ([]File, error) {
+	if f.RestoreBegan.IsZero() || !f.Now.Order().After(f.RestoreBegan) {
+		return nil, nil
+	}
+
+	// If the backup from before the restore is not here, an earlier one stands in.
+	isLater := func(b Side) bool { return b.Order().After(f.RestoreBegan) }
+	backups = slices.DeleteFunc(slices.Clone(backups), isLater)
+	if len(backups) == 0 {
+		return nil, nil
+	}
+
+	// LeftOut applies only to the present backup.
+	last := len(backups) - 1
+	then := Query{Loss: f.Loss, Now: backups[last], Elsewhere: f.Elsewhere, MountsMayGo: f.MountsMayGo}
+	found, err := then.find(ctx, backups[:last])
+	if err != nil {
+		return nil, err
+	}
+
+	// Git may have packed a ref since. Its old file would hide the new commits. Objects do no harm, and may be needed.
+	used, err := f.usedRepositories(ctx, then.Now.Time)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(slices.Concat(found.Lost, found.Along), func(file File) bool {
+		project, inside, inGit := cutGitDir(file.Path)
+		return inGit && used[project] && !strings.Contains(inside, "objects/")
+	}), nil
+}
+
+// usedRepositories returns the working trees in which Git has changed refs since a time. Restored files do not count,
+// because they have their old times.
+func (f *finder) usedRepositories(ctx context.Context, since time.Time) (map[string]bool, error) {
+	used := make(map[string]bool)
+	see := func(name string, e *tree.Entry) {
+		project, inside, inGit := cutGitDir(name)
+		hasRefs := strings.Contains(inside, "refs") && !tree.IsTemporary(e.Name)
+		if inGit && hasRefs && time.Unix(e.Mtime.Sec, int64(e.Mtime.Nsec)).After(since) {
+			used[project] = true
+		}
+	}
+
+	// The first comparison is that with the last good backup.
+	err := f.comparisons[0].eachArrival(ctx, see)
+	return used, err
+}
+
+// cutGitDir splits a path around its first directory .git.
+func cutGitDir(name string) (project, inside string, found bool) {
+	return strings.Cut(name, "/"+gitDir+"/")
+}

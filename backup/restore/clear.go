@@ -35,7 +35,7 @@ func (r *restorer) clearOthers(d *outDir, entries []tree.Entry) {
 			// It stays.
 		case isLog && saved[naming.Key(db)] && d.statRegular(name).Type != 0 && d.hasDatabase(db):
 			// It moves with its database, or stays.
-		case isTemp(name):
+		case tree.IsTemporary(name):
 			// It is an incomplete file of a restore that was killed.
 			r.prepareChange(d)
 			err = errors.Join(err, d.Remove(name))

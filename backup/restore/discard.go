@@ -22,7 +22,9 @@ func versionOf(e *tree.Entry) fileVersion {
 
 // discardName returns the name under which a restore examines a file before it deletes it. Unlike a file with a
 // tempName, this file may be the only copy of an edit.
-func discardName(name string) string { return ".coffer-discard-" + tempName(name)[len(tempPrefix):] }
+func discardName(name string) string {
+	return ".coffer-discard-" + tempName(name)[len(tree.TemporaryPrefix):]
+}
 
 // discard gives the name of old to the complete file e, and deletes old. If a program has just saved old, it moves to
 // Replaced instead.

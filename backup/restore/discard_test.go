@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/backup/tree"
 	"coffer/test/testsqlite"
 )
 
@@ -86,7 +87,7 @@ func TestUpdateDuringDiscard(t *testing.T) {
 	f, db, app := newDatabase(t)
 	updated := false
 	f.backend.before = func() {
-		temps, _ := filepath.Glob(filepath.Join(f.dir, tempPrefix+"*"))
+		temps, _ := filepath.Glob(filepath.Join(f.dir, tree.TemporaryPrefix+"*"))
 		if len(temps) > 0 && !updated {
 			updated = true
 			app.Do(testsqlite.Update)

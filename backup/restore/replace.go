@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"sync"
 
 	"coffer/backup/osfs"
@@ -266,13 +265,8 @@ func move(how mover, from *osfs.Dir, name string, to *osfs.Dir, as string) error
 // the file if this one is killed.
 func tempName(name string) string {
 	sum := sha256.Sum256([]byte(name))
-	return tempPrefix + hex.EncodeToString(sum[:8])
+	return tree.TemporaryPrefix + hex.EncodeToString(sum[:8])
 }
-
-const tempPrefix = ".coffer-restore-"
-
-// isTemp reports whether a name is a result of tempName.
-func isTemp(name string) bool { return strings.HasPrefix(name, tempPrefix) }
 
 // create calls makeAs to create a file under a temporary name, and then renames the file to name. For replaces, see
 // [restorer.install].

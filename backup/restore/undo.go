@@ -372,7 +372,9 @@ func (u *undoer) undoCreation(d *undoDir, p string, s *step, now *tree.Entry) er
 
 // asideName returns the name under which Undo examines a file before it deletes it. Unlike a file with a tempName, this
 // file may be the only copy of an edit.
-func asideName(name string) string { return ".coffer-undo-" + tempName(name)[len(tempPrefix):] }
+func asideName(name string) string {
+	return ".coffer-undo-" + tempName(name)[len(tree.TemporaryPrefix):]
+}
 
 // remove deletes a restored file, unless a program has just saved it.
 func (s *step) remove(d *osfs.Dir, name string) error {
@@ -504,7 +506,7 @@ func (u *undoer) removeDir(p string) error {
 func (d *undoDir) removeTemps() error {
 	names, err := d.Names()
 	for _, n := range names {
-		if isTemp(n) {
+		if tree.IsTemporary(n) {
 			err = errors.Join(err, d.Remove(n))
 		}
 	}

@@ -353,6 +353,71 @@ func TestLossWaitsForItsLastFile(t *testing.T) {
 	}
 }
 
+// restoresOnlyGit loses the album, which is a working tree of Git, and restores only its .git.
+func (p *person) restoresOnlyGit() {
+	p.t.Helper()
+	p.write("files/album/.git/refs/heads/main", "the old commit")
+	p.write("files/album/.git/objects/1", "history")
+	p.run(exitOK, "backup")
+	p.losesAlbum()
+	p.run(exitOK, "restore", "--lost", p.path("files/album/.git"))
+}
+
+// A second accident widens the loss while only a part of a project is back.
+func TestPartlyRestoredProjectStaysLost(t *testing.T) {
+	p := withPhotos(t)
+	p.restoresOnlyGit()
+	for i := range lostPhotos {
+		p.write(fmt.Sprint("files/letter", i), fmt.Sprint("letter ", i))
+	}
+	p.hasGap("12 files disappeared", exitIncomplete, "backup")
+
+	for i := range lostPhotos {
+		p.encrypts(fmt.Sprint("files/letter", i), "")
+	}
+	p.hasGap("24 files", exitIncomplete, "backup")
+	p.run(exitOK, "restore", "--lost")
+	p.hasAlbum("")
+}
+
+// The user commits between two restores, and Git packs its refs. The old file of the branch would hide her commit.
+func TestSecondRestoreSparesUsedRepository(t *testing.T) {
+	p := withPhotos(t)
+	p.restoresOnlyGit()
+	p.check(os.Remove(p.path("files/album/.git/refs/heads/main")))
+	p.write("files/album/.git/packed-refs", "the new commit")
+	p.check(os.Remove(p.path("files/album/.git/objects/1")))
+
+	p.hasGap("13 files disappeared", exitIncomplete, "backup")
+	p.run(exitOK, "restore", "--lost")
+	p.hasAlbum("")
+	p.hasFile("files/album/.git/objects/1", "history")
+	p.lacksFile("files/album/.git/refs/heads/main")
+}
+
+// A killed restore leaves a whole file under its temporary name, and directories without their modes.
+func TestRestoreOfLostFilesContinuesAfterKill(t *testing.T) {
+	p := withPhotos(t)
+	p.write("files/album/trip/beach.jpg", "a beach")
+	p.run(exitOK, "backup")
+	p.check(os.RemoveAll(p.path("files/album")))
+	p.run(exitIncomplete, "backup")
+
+	trip := p.path("files/album/trip")
+	p.run(exitOK, "restore", "--lost", trip)
+	p.check(os.Chmod(trip, os.ModeSticky|0o700))
+	p.write("files/album/"+tree.TemporaryPrefix+"0", "photo 0")
+	p.hasGap("12 files disappeared", exitIncomplete, "backup")
+
+	p.run(exitOK, "restore", "--lost")
+	p.hasAlbum("")
+	info, err := os.Stat(trip)
+	p.check(err)
+	if info.Mode()&os.ModeSticky != 0 {
+		t.Errorf("the directory still has the mode %v", info.Mode())
+	}
+}
+
 // The user gives up the rest of one loss. The next loss closes as usual, although she does without a photo.
 func TestIncompleteRestoreHoldsOnlyItsLoss(t *testing.T) {
 	p := withPhotos(t)

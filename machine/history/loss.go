@@ -86,7 +86,7 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 			o := m.BackupOptions(f, m.File)
 			q.LeftOut = o.Excludes()
 			q.MountsMayGo = o.MountsMayGo()
-			q.Restoring = m.LossCache().Restoring(l.Notice)
+			q.RestoreBegan = m.LossCache().RestoreBegan(l.Notice)
 		}
 	}
 

@@ -83,7 +83,7 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 	}
 
 	var parts []lostPart
-	var losses []loss.Notice
+	var losses []lossOf
 	for _, l := range h.lastLosses(o.Path) {
 		now := h.addInherited(&l)
 		if !l.Open() || (o.Path == "" && h.removed(l.Source)) {
@@ -95,7 +95,7 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 			return done, err
 		}
 		parts = append(parts, more...)
-		losses = append(losses, l.Notice)
+		losses = append(losses, l)
 	}
 	if len(done.Sources) == 0 {
 		return done, ErrNoLoss
@@ -111,27 +111,26 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 	return done, err
 }
 
-// holdOpen keeps losses open until all their files are back, or until the caller calls release. It only logs errors,
-// because a full disk with the cache must not stop the restore o.
-func (h *History) holdOpen(losses []loss.Notice, o RestoreOptions) (release func()) {
+// holdOpen keeps losses open until all their files are back. release ends this for the sources that the restore o
+// covers completely. Errors are only logged, because a full disk with the cache must not stop the restore.
+func (h *History) holdOpen(losses []lossOf, o RestoreOptions) (release func()) {
 	if o.To != "" || !h.ofThisMachine() {
 		return func() {}
 	}
 
-	// The restore of one path does not complete an earlier restore.
 	m := h.Target.Machine
-	if o.Path != "" {
-		losses = slices.DeleteFunc(slices.Clone(losses), m.LossCache().Restoring)
-	}
-
-	for _, n := range losses {
-		if err := m.LossCache().BeginRestore(n); err != nil {
+	for _, l := range losses {
+		if err := m.LossCache().BeginRestore(l.Notice, l.present.Order()); err != nil {
 			m.Log.Warn("a backup may close the loss before its last files are back", zap.Error(err))
 		}
 	}
+
 	return func() {
-		for _, n := range losses {
-			if err := m.LossCache().EndRestore(n); err != nil {
+		for _, l := range losses {
+			if l.inside(o.Path) != "/" {
+				continue
+			}
+			if err := m.LossCache().EndRestore(l.Notice); err != nil {
 				m.Log.Warn("the loss stays open while any of its files is missing", zap.Error(err))
 			}
 		}
@@ -209,6 +208,7 @@ func (h *History) planLost(
 	}
 
 	files, older, failed := dest.missing(slices.Concat(found.Lost, found.Along), l.Garbled)
+	files = append(files, dest.unfinishedDirs(slices.Concat(found.Lost, found.Along, found.Awaited))...)
 	done.Failed = append(done.Failed, failed...)
 	if len(older) > 0 {
 		dir := filepath.Join(l.present.Top, loss.Found{Lost: older}.Dir())
@@ -302,6 +302,21 @@ func (d destination) missing(
 	return missing, older, failed
 }
 
+// unfinishedDirs returns the directories at and above files to which an interrupted restore has not given their
+// attributes. Only Path and In are set.
+func (d destination) unfinishedDirs(files []loss.File) (dirs []loss.File) {
+	seen := map[string]bool{d.inside: true, "/": true}
+	for _, f := range files {
+		for name := f.Path; !seen[name]; name = path.Dir(name) {
+			seen[name] = true
+			if restore.Unfinished(d.pathOf(name)) {
+				dirs = append(dirs, loss.File{Gone: loss.Gone{Path: name}, In: f.In})
+			}
+		}
+	}
+	return dirs
+}
+
 // looksEncrypted reports whether a file on the disk looks encrypted. A file that cannot be read does not, so it stays,
 // and the next backup reports it.
 func looksEncrypted(name string) bool {
@@ -335,6 +350,9 @@ func (h *History) writeLost(ctx context.Context, parts []lostPart, o RestoreOpti
 			Command:  command,
 			More:     i < len(parts)-1,
 			Progress: o.Progress,
+
+			// The next run skips each file that exists, so a power cut must leave none with zeros.
+			SyncEach: true,
 		}
 		if p.destination.inside != "/" {
 			r.Paths = []string{p.destination.inside}
