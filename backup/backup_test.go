@@ -224,6 +224,23 @@ func TestUnchangedIsNotRead(t *testing.T) {
 	}
 }
 
+// A new host name makes a new snapshot, although no file has changed.
+func TestNewHostNameIsSaved(t *testing.T) {
+	f := newFixture(t)
+	f.write("text", []byte("the same"))
+	f.settle()
+
+	for _, host := range []string{"former", "present"} {
+		s, _ := f.backup(func(o *BackupOptions) {
+			o.Host = host
+			o.SkipUnchanged = true
+		})
+		if s.Host != host {
+			t.Errorf("the snapshot has the host name %q, want %q", s.Host, host)
+		}
+	}
+}
+
 // Changed settings make one new snapshot, although no file has changed.
 func TestChangedSettingsAreSaved(t *testing.T) {
 	f := newFixture(t)

@@ -27,9 +27,9 @@ type Query struct {
 	LeftOut     func(name string) bool // reports whether Now lacks a path only because backups leave it out; may be nil
 	MountsMayGo bool                   // the files of a mount that has gone are deleted, not absent
 
-	// RestoreBegan is the result of [Cache.RestoreBegan]. Each entry that this restore still lacks is lost, counted or
-	// not. Otherwise, a project would count as back as soon as it has its .git again.
-	RestoreBegan time.Time
+	// Restores is the result of [Cache.Restores]. Each entry that these incomplete restores still lack is lost, counted
+	// or not. Otherwise, a project would count as back as soon as it has its .git again.
+	Restores []time.Time
 }
 
 // File is a gone file, and the backup with its newest version that is not garbled.
@@ -46,7 +46,7 @@ type Found struct {
 	// files in managed directories. Without them, a deleted project would come back without its history.
 	Along []File
 
-	// Awaited are the entries of an incomplete restore, also those that are back. They are not sorted.
+	// Awaited are the entries of incomplete restores, also those that are back.
 	Awaited []File
 
 	Noise    []File // the files that have replaced garbled files under other names; only Path and In are set
@@ -161,7 +161,7 @@ type finder struct {
 	files       map[string]*File  // the best version of each gone file, by path
 	edited      map[string]bool   // counted files that have a new version
 	original    map[string]bool   // gone files that the last good backup has
-	awaited     map[string]bool   // the paths of Found.Awaited
+	awaited     map[string]*File  // Found.Awaited, by path
 	noise       map[string]string // for each file with noise under a new name, the file that it has replaced
 	comparisons []*comparison     // of each backup of the loss with the present one
 	failed      error
@@ -182,7 +182,7 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 		files:    make(map[string]*File),
 		edited:   make(map[string]bool),
 		original: make(map[string]bool),
-		awaited:  make(map[string]bool),
+		awaited:  make(map[string]*File),
 		noise:    make(map[string]string),
 	}
 	f.lostVersions = sync.OnceValue(func() map[string]tree.Time { return f.newestLostVersions(ctx, backups) })
@@ -206,15 +206,17 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 		}
 	})
 
-	awaited, awaitedErr := f.awaitedFiles(ctx, backups)
-	for _, file := range awaited {
-		f.awaited[file.Path] = true
+	for _, order := range q.Restores {
+		awaited, err := f.awaitedFiles(ctx, backups, order)
+		f.failed = cmp.Or(f.failed, err)
+		for _, file := range awaited {
+			f.awaited[file.Path] = &file
+		}
 	}
 
 	found, err := f.result(ctx)
 	found.LastGood = backups[0]
-	found.Awaited = awaited
-	return found, errors.Join(f.failed, awaitedErr, err)
+	return found, errors.Join(f.failed, err)
 }
 
 // newestLostVersions returns the mtime of the newest sound version of each file that has been deleted, garbled or
@@ -418,6 +420,9 @@ func (f *finder) result(ctx context.Context) (Found, error) {
 
 	var found Found
 	found.Lost, found.Along = f.classify(files, copies)
+	for _, name := range slices.Sorted(maps.Keys(f.awaited)) {
+		found.Awaited = append(found.Awaited, *f.awaited[name])
+	}
 
 	// back contains the paths that a restore brings back. Only their noise must move away, and they do not count as
 	// edited.
@@ -450,7 +455,7 @@ func (f *finder) classify(files []File, copies *search) (lost, along []File) {
 		case file.Counted && !hasCopy:
 			lost = append(lost, file)
 			scopes[file.scope()] = true
-		case f.awaited[file.Path]:
+		case f.awaited[file.Path] != nil:
 			lost = append(lost, file)
 		default:
 			rest = append(rest, file)

@@ -349,13 +349,13 @@ func (j *Judgment) closeLoss() {
 func (j *Judgment) recountLoss(ctx context.Context) {
 	all := j.watch.everywhere(ctx, append([]string{j.now.Source}, j.now.Sources...)...)
 	q := Query{
-		Loss:         j.state.Loss,
-		Now:          j.now,
-		Elsewhere:    j.otherSources(all),
-		ListErr:      j.watch.publisher.ListErr,
-		LeftOut:      j.watch.options.LeftOut,
-		MountsMayGo:  j.watch.options.MountsMayGo,
-		RestoreBegan: j.watch.options.Cache.RestoreBegan(j.Notice()),
+		Loss:        j.state.Loss,
+		Now:         j.now,
+		Elsewhere:   j.otherSources(all),
+		ListErr:     j.watch.publisher.ListErr,
+		LeftOut:     j.watch.options.LeftOut,
+		MountsMayGo: j.watch.options.MountsMayGo,
+		Restores:    j.watch.options.Cache.Restores(j.Notice()),
 	}
 	q.Backups = slices.DeleteFunc(all, func(b Side) bool { return b.Source != j.now.Source })
 
@@ -364,7 +364,7 @@ func (j *Judgment) recountLoss(ctx context.Context) {
 	mayBeAbsent := j.now.Incomplete || (j.state.Loss.Absent && j.KeepsMounts)
 
 	found, err := Find(ctx, q)
-	awaitsMore := !q.RestoreBegan.IsZero() && len(found.Lost) > 0
+	awaitsMore := len(q.Restores) > 0 && len(found.Lost) > 0
 	switch {
 	case err != nil:
 		j.watch.repo.Log.Warn("the lost files cannot be counted", zap.String("source", j.now.Source), zap.Error(err))

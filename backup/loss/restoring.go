@@ -2,6 +2,7 @@ package loss
 
 import (
 	"context"
+	"encoding/json"
 	"os"
 	"slices"
 	"strings"
@@ -13,19 +14,25 @@ import (
 
 // This file keeps a loss open while its restore is incomplete. Decision 0222 has the reasons.
 
-// BeginRestore notes that a restore of the lost files begins, unless an earlier one has not ended. present is the order
-// of the backup that lacks the files. Until [Cache.EndRestore], the loss closes only if all these files are back, or if
-// the user accepts it. Without Dir, nothing is noted.
+// BeginRestore notes that a restore of the lost files begins. present is the order of the backup that lacks the files.
+// Until [Cache.EndRestore], the loss closes only if all these files are back, or if the user accepts it. Without Dir,
+// nothing is noted.
 //
 // The note has a file of its own, because the service may write the state of the source at the same time.
 func (c *Cache) BeginRestore(n Notice, present time.Time) error {
-	if c.Dir == "" || !c.RestoreBegan(n).IsZero() {
+	orders := c.Restores(n)
+	if c.Dir == "" || slices.ContainsFunc(orders, present.Equal) {
 		return nil
+	}
+
+	note, err := json.Marshal(append(orders, present))
+	if err != nil {
+		return err
 	}
 	if err := durable.MkdirAll(c.Dir, 0o700); err != nil {
 		return err
 	}
-	return durable.WriteFile(c.restoreFile(n.Source), []byte(present.Format(time.RFC3339Nano)), 0o600)
+	return durable.WriteFile(c.restoreFile(n.Source), note, 0o600)
 }
 
 // EndRestore removes the note of [Cache.BeginRestore].
@@ -36,36 +43,32 @@ func (c *Cache) EndRestore(n Notice) error {
 	return os.RemoveAll(c.restoreFile(n.Source))
 }
 
-// RestoreBegan returns the order that [Cache.BeginRestore] has noted for this loss, or the zero time. The loss may have
-// widened since. A note that cannot be read counts as lost, like each file of the cache.
-func (c *Cache) RestoreBegan(n Notice) time.Time {
+// Restores returns the orders that [Cache.BeginRestore] has noted for this loss, which may have widened since. A note
+// that cannot be read counts as lost, like each file of the cache.
+func (c *Cache) Restores(n Notice) (orders []time.Time) {
 	if c.Dir == "" {
-		return time.Time{}
+		return nil
 	}
 	note, err := os.ReadFile(c.restoreFile(n.Source))
-	if err != nil {
-		return time.Time{}
+	if err != nil || json.Unmarshal(note, &orders) != nil {
+		return nil
 	}
 
 	// The note may be left from an earlier loss.
-	order, err := time.Parse(time.RFC3339Nano, string(note))
-	if err != nil || !order.After(n.From) {
-		return time.Time{}
-	}
-	return order
+	return slices.DeleteFunc(orders, func(order time.Time) bool { return !order.After(n.From) })
 }
 
 func (c *Cache) restoreFile(source string) string { return c.file(source) + "-restore" }
 
-// awaitedFiles returns the entries that the incomplete restore was to bring back, also those that are back now. backups
-// are as for [Query.find], and f has compared them. After an error, the result may lack entries.
-func (f *finder) awaitedFiles(ctx context.Context, backups []Side) ([]File, error) {
-	if f.RestoreBegan.IsZero() || !f.Now.Order().After(f.RestoreBegan) {
+// awaitedFiles returns the entries that one of f.Restores was to bring back, also those that are back now. backups are
+// as for [Query.find], and f has compared them.
+func (f *finder) awaitedFiles(ctx context.Context, backups []Side, order time.Time) ([]File, error) {
+	if !f.Now.Order().After(order) {
 		return nil, nil
 	}
 
 	// If the backup from before the restore is not here, an earlier one stands in.
-	isLater := func(b Side) bool { return b.Order().After(f.RestoreBegan) }
+	isLater := func(b Side) bool { return b.Order().After(order) }
 	backups = slices.DeleteFunc(slices.Clone(backups), isLater)
 	if len(backups) == 0 {
 		return nil, nil

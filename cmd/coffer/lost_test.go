@@ -418,6 +418,47 @@ func TestRestoreOfLostFilesContinuesAfterKill(t *testing.T) {
 	}
 }
 
+// The path of a restore contains the whole loss, so the user may delete a photo afterwards.
+func TestRestoreOfPathCanCompleteLoss(t *testing.T) {
+	p := withPhotos(t)
+	p.losesAlbum()
+	p.run(exitOK, "restore", "--lost", p.path("files/album"))
+	p.check(os.Remove(p.path(photoName(0))))
+	p.run(exitOK, "backup")
+}
+
+// The loss widens to a project after a first restore, and the second restore is incomplete, too.
+func TestLossWaitsForEachIncompleteRestore(t *testing.T) {
+	p := withPhotos(t)
+	p.write("files/project/.git/HEAD", "main")
+	p.write("files/project/source", "text")
+	p.run(exitOK, "backup")
+	p.losesAlbum()
+	p.run(exitOK, "restore", "--lost", p.path(photoName(0)))
+
+	p.check(os.RemoveAll(p.path("files/project")))
+	p.run(exitIncomplete, "backup")
+	p.run(exitOK, "restore", "--lost", p.path("files/project/.git"))
+	p.run(exitIncomplete, "backup")
+
+	p.run(exitOK, "restore", "--lost")
+	p.hasFile("files/project/source", "text")
+}
+
+// The user has moved the files of an interrupted restore to another disk, and has left a link to them.
+func TestSecondRestoreSparesLink(t *testing.T) {
+	p := withPhotos(t)
+	p.write("files/album/trip/beach.jpg", "a beach")
+	p.run(exitOK, "backup")
+	p.check(os.Rename(p.path("files/album"), p.path("elsewhere")))
+	p.run(exitIncomplete, "backup")
+
+	p.check(os.Chmod(p.path("elsewhere/trip"), os.ModeSticky|0o700))
+	p.check(os.Symlink(p.path("elsewhere"), p.path("files/album")))
+	p.run(exitOK, "restore", "--lost")
+	p.hasAlbum("")
+}
+
 // The user gives up the rest of one loss. The next loss closes as usual, although she does without a photo.
 func TestIncompleteRestoreHoldsOnlyItsLoss(t *testing.T) {
 	p := withPhotos(t)

@@ -23,6 +23,7 @@ type lossOf struct {
 	loss.Notice
 	present choose.Backup   // of the source, at a target that answers
 	backups []choose.Backup // of the source, at all targets, oldest first
+	partial bool            // the path of the planned restore leaves out some of its files
 }
 
 // lastLosses returns the last loss of each folder that overlaps path. The loss may be closed, or zero if the folder
@@ -86,7 +87,7 @@ func (h *History) findLost(ctx context.Context, l lossOf, now loss.Side) (loss.F
 			o := m.BackupOptions(f, m.File)
 			q.LeftOut = o.Excludes()
 			q.MountsMayGo = o.MountsMayGo()
-			q.RestoreBegan = m.LossCache().RestoreBegan(l.Notice)
+			q.Restores = m.LossCache().Restores(l.Notice)
 		}
 	}
 

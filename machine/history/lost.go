@@ -90,12 +90,14 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 			continue
 		}
 
-		more, err := h.planLost(ctx, l, now, o, &done)
+		more, err := h.planLost(ctx, &l, now, o, &done)
 		if err != nil {
 			return done, err
 		}
 		parts = append(parts, more...)
-		losses = append(losses, l)
+		if slices.Contains(done.Sources, l.Source) {
+			losses = append(losses, l)
+		}
 	}
 	if len(done.Sources) == 0 {
 		return done, ErrNoLoss
@@ -111,7 +113,7 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 	return done, err
 }
 
-// holdOpen keeps losses open until all their files are back. release ends this for the sources that the restore o
+// holdOpen keeps losses open until all their files are back. release ends this for the losses that the restore o
 // covers completely. Errors are only logged, because a full disk with the cache must not stop the restore.
 func (h *History) holdOpen(losses []lossOf, o RestoreOptions) (release func()) {
 	if o.To != "" || !h.ofThisMachine() {
@@ -127,7 +129,7 @@ func (h *History) holdOpen(losses []lossOf, o RestoreOptions) (release func()) {
 
 	return func() {
 		for _, l := range losses {
-			if l.inside(o.Path) != "/" {
+			if l.partial {
 				continue
 			}
 			if err := m.LossCache().EndRestore(l.Notice); err != nil {
@@ -175,10 +177,11 @@ func (h *History) addInherited(l *lossOf) loss.Side {
 
 // planLost returns the restores for one loss. It finds the lost files below o.Path, and selects those that the disk
 // still lacks. It adds what the user must know to done. The backup now is the result of [History.addInherited].
+// It also sets l.partial.
 func (h *History) planLost(
-	ctx context.Context, l lossOf, now loss.Side, o RestoreOptions, done *Recovered,
+	ctx context.Context, l *lossOf, now loss.Side, o RestoreOptions, done *Recovered,
 ) ([]lostPart, error) {
-	found, gaps, err := h.findLost(ctx, l, now)
+	found, gaps, err := h.findLost(ctx, *l, now)
 	if err != nil {
 		return nil, err
 	}
@@ -188,8 +191,11 @@ func (h *History) planLost(
 		gaps = append(gaps, l.offlineGap(l.backups[len(l.backups)-1].Offline))
 	}
 
-	// A loss that does not concern the path of the user is not reported.
+	all := len(found.Lost) + len(found.Along)
 	found = found.Below(l.inside(o.Path))
+	l.partial = len(found.Lost)+len(found.Along) < all
+
+	// A loss that does not concern the path of the user is not reported.
 	if len(found.Lost)+len(found.Along)+len(gaps) == 0 && o.Path != "" {
 		return nil, nil
 	}
@@ -309,12 +315,24 @@ func (d destination) unfinishedDirs(files []loss.File) (dirs []loss.File) {
 	for _, f := range files {
 		for name := f.Path; !seen[name]; name = path.Dir(name) {
 			seen[name] = true
-			if restore.Unfinished(d.pathOf(name)) {
+			if restore.Unfinished(d.pathOf(name)) && !d.behindLink(name) {
 				dirs = append(dirs, loss.File{Gone: loss.Gone{Path: name}, In: f.In})
 			}
 		}
 	}
 	return dirs
+}
+
+// behindLink reports whether a symlink may have taken the place of a directory above a path of the backups. A restore
+// of this path would replace the symlink.
+func (d destination) behindLink(name string) bool {
+	for dir := path.Dir(name); len(dir) > len(d.inside); dir = path.Dir(dir) {
+		info, err := os.Lstat(d.pathOf(dir))
+		if err != nil || !info.IsDir() {
+			return true
+		}
+	}
+	return false
 }
 
 // looksEncrypted reports whether a file on the disk looks encrypted. A file that cannot be read does not, so it stays,

@@ -51,6 +51,7 @@ func (h *History) Machines() (found []*History) {
 
 // Rivals reports whether other may have newer files of the same machine: both continue the same backups, and have
 // made their own since. The backups of a thief do not count, and neither do those of h under a former host name.
+// A clone looks like a former name until it makes a backup after h has noticed it.
 func (h *History) Rivals(other *History) bool {
 	mine := h.newest()
 	theirs := other.newest()
