@@ -364,7 +364,7 @@ func (j *Judgment) recountLoss(ctx context.Context) {
 	mayBeAbsent := j.now.Incomplete || (j.state.Loss.Absent && j.KeepsMounts)
 
 	found, err := Find(ctx, q)
-	awaitsMore := len(q.Restores) > 0 && len(found.Lost) > 0
+	awaitsMore := len(found.Lost) > 0 && j.awaitsAll(q)
 	switch {
 	case err != nil:
 		j.watch.repo.Log.Warn("the lost files cannot be counted", zap.String("source", j.now.Source), zap.Error(err))

@@ -60,6 +60,16 @@ func (c *Cache) Restores(n Notice) (orders []time.Time) {
 
 func (c *Cache) restoreFile(source string) string { return c.file(source) + "-restore" }
 
+// awaitsAll reports whether a few deleted files keep the loss of q open. The note of an earlier machine is gone, but
+// its backups show whether it has waited for so few files.
+func (j *Judgment) awaitsAll(q Query) bool {
+	hasWaited := func(b Side) bool {
+		ofThisLoss := b.Loss.Open() && b.Loss.To.After(q.Loss.From)
+		return ofThisLoss && b.Loss.Files < minForLoss && j.fromEarlierMachine(b)
+	}
+	return len(q.Restores) > 0 || slices.ContainsFunc(q.Backups, hasWaited)
+}
+
 // awaitedFiles returns the entries that one of f.Restores was to bring back, also those that are back now. backups are
 // as for [Query.find], and f has compared them.
 func (f *finder) awaitedFiles(ctx context.Context, backups []Side, order time.Time) ([]File, error) {
