@@ -457,6 +457,12 @@ func TestSecondRestoreSparesLink(t *testing.T) {
 	p.check(os.Symlink(p.path("elsewhere"), p.path("files/album")))
 	p.run(exitOK, "restore", "--lost")
 	p.hasAlbum("")
+
+	p.check(os.Remove(p.path("elsewhere/trip/beach.jpg")))
+	p.hasGap("a link has replaced a folder above it", exitIncomplete, "restore", "--lost")
+	p.hasAlbum("")
+	p.run(exitOK, "restore", "--lost", "--to", p.path("copy"))
+	p.hasFile("copy/files/album/trip/beach.jpg", "a beach")
 }
 
 // The user gives up the rest of one loss. The next loss closes as usual, although she does without a photo.

@@ -214,8 +214,9 @@ func (h *History) planLost(
 	}
 
 	files, older, failed := dest.missing(slices.Concat(found.Lost, found.Along), l.Garbled)
+	files, linked := dest.withoutLinked(files)
 	files = append(files, dest.unfinishedDirs(slices.Concat(found.Lost, found.Along, found.Awaited))...)
-	done.Failed = append(done.Failed, failed...)
+	done.Failed = slices.Concat(done.Failed, failed, linked)
 	if len(older) > 0 {
 		dir := filepath.Join(l.present.Top, loss.Found{Lost: older}.Dir())
 		done.Gaps = append(done.Gaps, report.Gap{
@@ -323,12 +324,25 @@ func (d destination) unfinishedDirs(files []loss.File) (dirs []loss.File) {
 	return dirs
 }
 
-// behindLink reports whether a symlink may have taken the place of a directory above a path of the backups. A restore
-// of this path would replace the symlink.
+// withoutLinked returns the files that are not behind a symlink, and an error for each other file.
+func (d destination) withoutLinked(files []loss.File) (rest []loss.File, failed []report.FileError) {
+	const cause = "a link has replaced a folder above it; remove the link, or add --to DIR"
+	for _, f := range files {
+		if d.behindLink(f.Path) {
+			failed = append(failed, report.FileError{Path: d.pathOf(f.Path), Err: cause})
+		} else {
+			rest = append(rest, f)
+		}
+	}
+	return rest, failed
+}
+
+// behindLink reports whether a symlink has replaced a directory above a path of the backups. A restore of this path
+// would move the symlink away, and so hide the files that are back already.
 func (d destination) behindLink(name string) bool {
 	for dir := path.Dir(name); len(dir) > len(d.inside); dir = path.Dir(dir) {
 		info, err := os.Lstat(d.pathOf(dir))
-		if err != nil || !info.IsDir() {
+		if err == nil && info.Mode().Type() == fs.ModeSymlink {
 			return true
 		}
 	}
