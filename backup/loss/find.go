@@ -117,7 +117,15 @@ func Find(ctx context.Context, q Query) (Found, error) {
 	// If a backup of the loss is not here, only the number of files shows that the others have them all.
 	found, err := q.find(ctx, backups[first:])
 	hasAllBackups := hasLastGood && !snapshot.MayHide(q.ListErr, found.LastGood.Snapshot)
-	found.Complete = hasAllBackups || q.haveAll(ctx, backups[first:], found)
+	switch {
+	case hasAllBackups:
+		found.Complete = true
+	case lacksAll:
+		// Here, found has all files of the source, so their number proves nothing.
+		found.Complete = q.haveAllReported(ctx, backups[first:])
+	default:
+		found.Complete = q.haveAll(ctx, backups[first:], found)
+	}
 	if found.Complete || hasLastGood {
 		return found, err
 	}
@@ -135,11 +143,12 @@ func Find(ctx context.Context, q Query) (Found, error) {
 
 // haveAll reports whether backups have as many lost files as the loss says. found is the result of q.find for them.
 func (q *Query) haveAll(ctx context.Context, backups []Side, found Found) bool {
-	if int64(len(found.Lost)) >= q.Loss.Files {
-		return true
-	}
+	// Files may have come back since they were counted.
+	return int64(len(found.Lost)) >= q.Loss.Files || q.haveAllReported(ctx, backups)
+}
 
-	// Files may have come back since they were counted. So count them as of the first backup that reports the loss.
+// haveAllReported is like haveAll, but counts the files as of the first backup that reports the loss.
+func (q *Query) haveAllReported(ctx context.Context, backups []Side) bool {
 	reports := func(b Side) bool { return !b.Incomplete && b.Loss.Open() && b.Loss.To.Equal(q.Loss.To) }
 	i := slices.IndexFunc(backups, reports)
 	if i < 0 {
