@@ -349,8 +349,9 @@ chaos: ## the vault under kill -9, partitions, full and restored disks, floods, 
 .PHONY: stories
 stories: SEED ?= 101
 stories: DURATION ?= 1h
-stories: ## random life stories against the commands and the service; prints each failure as one line (SEED=n DURATION=1h)
-	go test -count=1 -timeout 0 -v -run '^TestStories$$' ./cmd/coffer -args -story.seed=$(SEED) -story.time=$(DURATION)
+stories: ## random life stories against the commands and the service; prints each failure as one line (SEED=n DURATION=1h OFTEN='wipe lost')
+	go test -count=1 -timeout 0 -v -run '^TestStories$$' ./cmd/coffer \
+	  -args -story.seed=$(SEED) -story.time=$(DURATION) -story.often='$(OFTEN)'
 
 .PHONY: phone-stories
 phone-stories: SEED ?= 101
