@@ -52,10 +52,11 @@ func (w *world) judgeFiles(who string, promised floors, folders []string, result
 	}
 }
 
-// isAtOldPlace reports whether a new machine has restored a photo from before its move. coffer does not miss such a
-// file.
+// isAtOldPlace reports whether a recovery or "restore --lost" has brought a photo back from before its move. coffer
+// does not miss such a file.
 func (w *world) isAtOldPlace(photo string, floor int, results []fileSet) bool {
-	if !w.partlyRecovered || !slices.Contains(albumPlaces, filepath.Dir(photo)) {
+	hadOldBackup := w.partlyRecovered || w.restoredWithoutDisk
+	if !hadOldBackup || !slices.Contains(albumPlaces, filepath.Dir(photo)) {
 		return false
 	}
 
@@ -116,7 +117,8 @@ func (w *world) explainsGap(g report.Gap) bool {
 	case "unfinished":
 		return w.interrupted
 	case "no backup":
-		return w.lacksBackup()
+		// The recovered settings may have a dump that the user's present machine does not know.
+		return w.lacksBackup() || (strings.HasPrefix(g.Text, dumpName) && w.lacksBackupOf(dumpName))
 	case "newer":
 		lacksContent := w.cardWasAway || w.copiedDamage
 		return w.interrupted || w.anyDrive((*drive).inDrawer) || w.hasNested() || lacksContent || w.partlyRecovered
@@ -173,10 +175,12 @@ func (w *world) lacksBackup() bool {
 		folders = append(folders, dumpName)
 	}
 
-	return slices.ContainsFunc(folders, func(folder string) bool {
-		return !slices.ContainsFunc(w.backups, func(b *madeBackup) bool {
-			return b.folder == folder && w.drive(b.disk).plugged && !b.abandoned
-		})
+	return slices.ContainsFunc(folders, w.lacksBackupOf)
+}
+
+func (w *world) lacksBackupOf(folder string) bool {
+	return !slices.ContainsFunc(w.backups, func(b *madeBackup) bool {
+		return b.folder == folder && w.drive(b.disk).plugged && !b.abandoned
 	})
 }
 
@@ -279,8 +283,12 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 		return
 	}
 
-	// The last good backup of such a loss is in the drawer, or it is damaged.
-	needsDisk := func(g report.Gap) bool { return g.Kind == "loss" && strings.HasPrefix(g.Hint, "Connect") }
+	// The last good backup of such a loss is in the drawer, or it is damaged. Or only the disk in the drawer has a
+	// backup from after the return of the files.
+	needsDisk := func(g report.Gap) bool {
+		showsReturn := g.Kind == "newer" && w.restoredWithoutDisk && strings.Contains(g.Hint, "~/"+pics)
+		return (g.Kind == "loss" || showsReturn) && strings.HasPrefix(g.Hint, "Connect")
+	}
 	if slices.ContainsFunc(gaps, needsDisk) && (w.anyDrive((*drive).inDrawer) || w.anyDrive((*drive).isDamaged)) {
 		folders = slices.DeleteFunc(slices.Clone(folders), func(folder string) bool { return folder == pics })
 	}
@@ -312,6 +320,7 @@ func (w *world) follow(command, dir string, folders []string) (fileSet, []report
 		w.noteReplaced(r)
 	}
 	if slices.Contains(args, "--lost") && w.anyDrive((*drive).inDrawer) {
+		w.restoredWithoutDisk = true
 		w.noteReplacedNoise(r)
 	}
 	home := os.Getenv("HOME")

@@ -61,6 +61,8 @@ type happened struct {
 	nasInSettings   bool // the newest backup with the newest key may still list the share that the user has given away
 
 	logDeleted time.Time // when a program has last deleted its busy log
+
+	restoredWithoutDisk bool // the user has typed "restore --lost" while a disk was in the drawer
 }
 
 func newRecord() record {

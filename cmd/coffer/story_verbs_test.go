@@ -1102,6 +1102,7 @@ func (w *world) restoreLost(int) {
 		return
 	}
 	r := w.coffer("restore", "--json", "--lost")
+	w.restoredWithoutDisk = w.restoredWithoutDisk || w.anyDrive((*drive).inDrawer)
 	w.judgeGaps(r)
 	complete := w.adopt()
 
