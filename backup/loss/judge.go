@@ -71,6 +71,7 @@ func (j *Judgment) Judge(ctx context.Context) error {
 	}
 	if !s.Incomplete {
 		j.compareInherited(ctx)
+		j.compareLastGood(ctx)
 	}
 
 	// Decide from the list whether to set a pin, and whether the loss opens, stays or closes.
@@ -204,6 +205,35 @@ func (j *Judgment) compareInherited(ctx context.Context) {
 			return
 		}
 		hasCheckpoint = true
+	}
+}
+
+// compareLastGood looks for files that have come back in an older version than this repository has. A new machine may
+// have closed its loss before it saw the last good backup, because another backup stood in for it; see sameRound. So
+// this happens only in the machine's first complete backup here.
+func (j *Judgment) compareLastGood(ctx context.Context) {
+	isOwn := func(b Side) bool { return !j.fromEarlierMachine(b) && !b.Incomplete }
+	i := slices.IndexFunc(j.here, func(b Side) bool { return b.Order().Equal(j.state.Loss.From) })
+	if i < 0 || j.state.Loss.Open() || slices.ContainsFunc(j.here, isOwn) {
+		return
+	}
+
+	// If an earlier machine has closed the loss, it knew this backup.
+	closedHere := func(b Side) bool { return isOwn(b) && b.Order().Equal(j.state.Loss.To) }
+	if !slices.ContainsFunc(j.watch.everywhere(ctx, j.now.Source), closedHere) {
+		return
+	}
+
+	c := &comparison{old: j.here[i], fresh: j.now, inherited: true}
+	if err := c.run(ctx); err != nil {
+		j.watch.repo.Log.Warn("the last good backup cannot be read", zap.String("source", j.now.Source), zap.Error(err))
+	}
+
+	// The user may have deleted the missing files on purpose.
+	for _, g := range c.gone {
+		if g.Kind == Absent && g.Counted && !g.missing {
+			j.state.List = append(j.state.List, newItem(g, c.old, j.now))
+		}
 	}
 }
 
