@@ -224,12 +224,12 @@ func (j *Judgment) compareLastGood(ctx context.Context) {
 		return
 	}
 
-	c := &comparison{old: j.here[i], fresh: j.now, inherited: true}
+	c := &comparison{old: j.here[i], fresh: j.now, tooOld: func(string, tree.Time) bool { return true }}
 	if err := c.run(ctx); err != nil {
 		j.watch.repo.Log.Warn("the last good backup cannot be read", zap.String("source", j.now.Source), zap.Error(err))
 	}
 
-	// The user may have deleted the missing files on purpose.
+	// Only older versions count, because the other comparisons have judged the missing files.
 	for _, g := range c.gone {
 		if g.Kind == Absent && g.Counted && !g.missing {
 			j.state.List = append(j.state.List, newItem(g, c.old, j.now))
