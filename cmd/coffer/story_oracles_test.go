@@ -344,7 +344,7 @@ func (w *world) noteReplaced(r reply) {
 }
 
 // noteReplacedNoise records the encrypted files that "restore --lost" has moved to Replaced. The user may have accepted
-// them, but only a disk in the drawer knows this.
+// them, although no disk that is plugged in knows this.
 func (w *world) noteReplacedNoise(r reply) {
 	var result restoreResult
 	w.decode(r, &result)

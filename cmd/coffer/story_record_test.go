@@ -222,7 +222,10 @@ func (w *world) adopt() (complete bool) {
 		// She had the newest version, and has then asked for an older backup. coffer has told her where the version is.
 		aside, wasReplaced := w.replaced[filepath.Join(w.pc.home, path)]
 		choseOlder := wasReplaced && w.satisfies(path, aside, promised[path])
-		if (isBack || choseOlder || w.looksNewer(path, promised[path])) && w.mounted(path) {
+
+		// All versions of the container have the same time, so the limit of looksNewer applies to it, too.
+		looksEqual := path == container && files[path] != "" && w.partlyRecovered
+		if (isBack || choseOlder || looksEqual || w.looksNewer(path, promised[path])) && w.mounted(path) {
 			w.intend(path, files[path])
 		}
 	}

@@ -1104,6 +1104,11 @@ func (w *world) restoreLost(int) {
 	r := w.coffer("restore", "--json", "--lost")
 	w.restoredWithoutDisk = w.restoredWithoutDisk || w.anyDrive((*drive).inDrawer)
 	w.judgeGaps(r)
+
+	// After a recovery from a damaged disk, the user has given up the photos without telling coffer.
+	if w.retired != nil && w.anyDrive((*drive).isDamaged) {
+		w.noteReplacedNoise(r)
+	}
 	complete := w.adopt()
 
 	// After the clock went back, an edit on a later machine looks older than the version of the earlier machine.
