@@ -38,6 +38,7 @@ type Gone struct {
 	content  content
 	ctime    int64  // Unix seconds; 0: unknown
 	noise    bool   // the old version has noise
+	gotNoise bool   // only the new version has noise
 	missing  bool   // the new backup does not have its name
 	vanished string // the highest directory above it that the new backup lacks; "": none
 }
@@ -299,6 +300,7 @@ func (c *comparison) entry(ctx context.Context, in comparedDir, old, fresh *tree
 		content:  contentOf(old, c.old.Key),
 		ctime:    old.Ctime.Sec,
 		noise:    hasNoise(old),
+		gotNoise: fresh != nil && hasNoise(fresh) && !hasNoise(old),
 		missing:  fresh == nil,
 		vanished: in.vanished,
 	})

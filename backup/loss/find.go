@@ -121,7 +121,7 @@ func Find(ctx context.Context, q Query) (Found, error) {
 	case hasAllBackups:
 		found.Complete = true
 	case lacksAll:
-		// Here, found has all files of the source, so their number proves nothing.
+		// Here, found has all files of the source, so their number cannot rule out an earlier backup.
 		found.Complete = q.haveAllReported(ctx, backups[first:])
 	default:
 		found.Complete = q.haveAll(ctx, backups[first:], found)
@@ -149,7 +149,13 @@ func (q *Query) haveAll(ctx context.Context, backups []Side, found Found) bool {
 
 // haveAllReported is like haveAll, but counts the files as of the first backup that reports the loss.
 func (q *Query) haveAllReported(ctx context.Context, backups []Side) bool {
-	reports := func(b Side) bool { return !b.Incomplete && b.Loss.Open() && b.Loss.To.Equal(q.Loss.To) }
+	// On a machine that lacks all files, [Notice.Include] has moved the end of the loss.
+	to := q.Loss.To
+	if q.Now.Time.IsZero() && len(backups) > 0 {
+		to = backups[len(backups)-1].Loss.To
+	}
+
+	reports := func(b Side) bool { return !b.Incomplete && b.Loss.Open() && b.Loss.To.Equal(to) }
 	i := slices.IndexFunc(backups, reports)
 	if i < 0 {
 		return false
@@ -202,8 +208,10 @@ func (q *Query) find(ctx context.Context, backups []Side) (Found, error) {
 		end--
 	}
 
+	// If the last good backup is not here, the first one may have the noise of the attack already.
+	afterAttack := backups[0].Loss.Garbled && backups[0].Loss.Open() && backups[0].Order().After(q.Loss.From)
 	for _, g := range f.compare(ctx, backups[0], nil, nil) {
-		f.original[g.Path] = true
+		f.original[g.Path] = !afterAttack
 		f.add(g, backups[0])
 	}
 	f.compareAll(ctx, backups[:end], nil, f.add)

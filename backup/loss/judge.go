@@ -224,14 +224,14 @@ func (j *Judgment) compareLastGood(ctx context.Context) {
 		return
 	}
 
-	c := &comparison{old: j.here[i], fresh: j.now, tooOld: func(string, tree.Time) bool { return true }}
+	c := &comparison{old: j.here[i], fresh: j.now, inherited: true}
 	if err := c.run(ctx); err != nil {
 		j.watch.repo.Log.Warn("the last good backup cannot be read", zap.String("source", j.now.Source), zap.Error(err))
 	}
 
-	// Only older versions count, because the other comparisons have judged the missing files.
+	// Only older versions open a loss, because the other comparisons have judged missing and garbled files.
 	for _, g := range c.gone {
-		if g.Kind == Absent && g.Counted && !g.missing {
+		if g.Kind == Absent && g.Counted && !g.missing && !g.gotNoise {
 			j.state.List = append(j.state.List, newItem(g, c.old, j.now))
 		}
 	}

@@ -465,6 +465,47 @@ func TestSecondRestoreSparesLink(t *testing.T) {
 	p.hasFile("copy/files/album/trip/beach.jpg", "a beach")
 }
 
+// The encrypted files behind a link stay, too.
+func TestRestoreAfterRansomwareSparesLink(t *testing.T) {
+	p := withPhotos(t)
+	for i := range lostPhotos {
+		p.encrypts(photoName(i), ".locked")
+	}
+	p.write("files/album/later", "work")
+	p.run(exitIncomplete, "backup")
+	p.check(os.Rename(p.path("files/album"), p.path("elsewhere")))
+	p.check(os.Symlink(p.path("elsewhere"), p.path("files/album")))
+
+	p.hasGap("a link has replaced a folder above it", exitIncomplete, "restore", "--lost")
+	p.hasFile("files/album/later", "work")
+}
+
+// A new machine undoes ransomware from one disk. The other disk then turns up with a later edit.
+func TestLastGoodBackupTurnsUp(t *testing.T) {
+	p := withPhotos(t)
+	p.addSecond()
+	p.check(os.Chtimes(p.path(photoName(0)), time.Time{}, time.Now().Add(-time.Hour)))
+	p.run(exitOK, "backup")
+	p.write(photoName(0), "edited")
+	p.backsUpWithout("target")
+	for i := range lostPhotos {
+		p.encrypts(photoName(i), ".locked")
+	}
+	p.backsUpWithout("second")
+
+	connect := hide(t, p.path("second"))
+	next, _ := p.successor(exitIncomplete)
+	next.run(exitIncomplete, "restore", "--lost")
+	next.check(os.RemoveAll(next.path("files/Replaced")))
+	next.run(exitTemporary, "backup")
+
+	connect()
+	next.says("in your backups, but not on this machine", exitIncomplete, "backup")
+	next.pastesHint(next.run(exitIncomplete, "restore", "--lost"))
+	next.hasFile(photoName(0), "edited")
+	next.run(exitOK, "backup")
+}
+
 // The user gives up the rest of one loss. The next loss closes as usual, although she does without a photo.
 func TestIncompleteRestoreHoldsOnlyItsLoss(t *testing.T) {
 	p := withPhotos(t)

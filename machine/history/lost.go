@@ -236,7 +236,9 @@ func (h *History) planLost(
 	}
 
 	// Encrypted files may have replaced the lost ones under other names. Select only those that the disk still has.
-	noise := slices.DeleteFunc(found.Noise, func(f loss.File) bool { return !looksEncrypted(dest.pathOf(f.Path)) })
+	noise := slices.DeleteFunc(found.Noise, func(f loss.File) bool {
+		return !looksEncrypted(dest.pathOf(f.Path)) || dest.behindLink(f.Path)
+	})
 	var parts []lostPart
 	for _, s := range loss.Select(files, noise) {
 		parts = append(parts, lostPart{Selection: s, destination: dest})
