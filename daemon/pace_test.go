@@ -29,9 +29,12 @@ func (r *fakeRepo) backupsOf(path string) (began []time.Time) {
 }
 
 // keepBusy calls change regularly until the test ends.
+//
+// The daemon waits whole seconds after a change. The added microsecond keeps later changes away from these moments.
+// Otherwise, the scheduler would decide whether a backup begins before, during or after a call of change.
 func keepBusy(t *testing.T, every time.Duration, change func()) {
 	go func() {
-		for tick := time.Tick(every); ; {
+		for tick := time.Tick(every + time.Microsecond); ; {
 			select {
 			case <-t.Context().Done():
 				return
