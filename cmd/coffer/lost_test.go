@@ -34,12 +34,17 @@ func withPhotos(t *testing.T) *person {
 // encrypts replaces a file by noise, and adds a suffix to its name.
 func (p *person) encrypts(name, suffix string) {
 	p.t.Helper()
-	sum := sha256.Sum256([]byte(filepath.Base(name)))
+	p.check(os.Remove(p.path(name)))
+	p.write(name+suffix, noiseFrom(filepath.Base(name)))
+}
+
+// noiseFrom returns content that looks encrypted. Equal seeds give equal content.
+func noiseFrom(seed string) string {
+	sum := sha256.Sum256([]byte(seed))
 	for !tree.IsNoise(sum[:]) {
 		sum = sha256.Sum256(sum[:])
 	}
-	p.check(os.Remove(p.path(name)))
-	p.write(name+suffix, string(sum[:]))
+	return string(sum[:])
 }
 
 func (p *person) losesAlbum() {
@@ -503,6 +508,55 @@ func TestLastGoodBackupTurnsUp(t *testing.T) {
 	next.says("in your backups, but not on this machine", exitIncomplete, "backup")
 	next.pastesHint(next.run(exitIncomplete, "restore", "--lost"))
 	next.hasFile(photoName(0), "edited")
+	next.run(exitOK, "backup")
+}
+
+// The user has encrypted a file herself, and gets an old version back. coffer does not report this, as RESTORE.md says.
+// But the newest version is still there.
+func TestNewestEncryptedVersionStays(t *testing.T) {
+	const diary = "files/album/diary"
+	p := withPhotos(t)
+	p.addSecond()
+	p.write(diary, noiseFrom("old"))
+	p.check(os.Chtimes(p.path(diary), time.Time{}, time.Now().Add(-time.Hour)))
+	p.run(exitOK, "backup")
+	p.write(diary, noiseFrom("new"))
+	p.backsUpWithout("target")
+	_, lastGood := p.lastBackup("second")
+	p.check(os.RemoveAll(p.path("files/album")))
+	p.backsUpWithout("second")
+
+	connect := hide(t, p.path("second"))
+	p.run(exitIncomplete, "restore", "--lost")
+	p.hasFile(diary, noiseFrom("old"))
+
+	connect()
+	p.run(exitOK, "backup")
+	p.says("changed diary", exitOK, "history", p.path(diary), "--target", "second")
+	p.run(exitOK, "restore", p.path(diary), "--at", lastGood.ID)
+	p.hasFile(diary, noiseFrom("new"))
+}
+
+// Ransomware overwrites a file that the user had encrypted herself. A new machine must not wait for that version.
+func TestNoiseOverEncryptedFileIsNotMissed(t *testing.T) {
+	const diary = "files/album/diary"
+	written := time.Now().Add(-time.Hour)
+	writeDiary := func(p *person) {
+		p.write(diary, noiseFrom("by the user"))
+		p.check(os.Chtimes(p.path(diary), time.Time{}, written))
+	}
+	p := withPhotos(t)
+	writeDiary(p)
+	p.run(exitOK, "backup")
+	p.encrypts(diary, "")
+	for i := range lostPhotos {
+		p.encrypts(photoName(i), "")
+	}
+	p.run(exitIncomplete, "backup")
+
+	next, _ := p.successor(exitIncomplete)
+	next.run(exitOK, "restore", "--lost")
+	writeDiary(next)
 	next.run(exitOK, "backup")
 }
 
