@@ -537,7 +537,7 @@ func TestNewestEncryptedVersionStays(t *testing.T) {
 	p.hasFile(diary, noiseFrom("new"))
 }
 
-// Ransomware overwrites a file that the user had encrypted herself. A new machine must not wait for that version.
+// Ransomware overwrites a file that the user had encrypted herself. A new machine must not wait for this noise.
 func TestNoiseOverEncryptedFileIsNotMissed(t *testing.T) {
 	const diary = "files/album/diary"
 	written := time.Now().Add(-time.Hour)
@@ -556,7 +556,7 @@ func TestNoiseOverEncryptedFileIsNotMissed(t *testing.T) {
 
 	next, _ := p.successor(exitIncomplete)
 	next.run(exitOK, "restore", "--lost")
-	writeDiary(next)
+	writeDiary(next) // from her own copy, because --lost does not replace it
 	next.run(exitOK, "backup")
 }
 
