@@ -30,5 +30,7 @@ if ! verified ".cache/$name"; then
 	mv "$work/$name" ".cache/$name"
 fi
 
+# The tests of another package may read the file right now, so it is replaced in one step.
 mkdir -p "$out"
-tar -xzOf ".cache/$name" package/axe.min.js >"$out/axe.min.js"
+tar -xzOf ".cache/$name" package/axe.min.js >"$out/axe.min.js.new"
+mv "$out/axe.min.js.new" "$out/axe.min.js"

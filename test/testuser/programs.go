@@ -49,6 +49,9 @@ func Main(m *testing.M, name string, main func()) {
 
 // Build runs a bash script in the root of the repository, once for each test binary. The script writes to the folder
 // $OUT, which Build returns. The folder stays, so that "go build" does not link an unchanged program again.
+//
+// Other test binaries may use the folder while the script runs. So a script that several packages call must replace its
+// files atomically, or leave them alone.
 func Build(t testing.TB, folder, script string) string {
 	t.Helper()
 	out := filepath.Join(top, ".cache", folder)
