@@ -400,6 +400,39 @@ func TestSecondRestoreSparesUsedRepository(t *testing.T) {
 	p.lacksFile("files/album/.git/refs/heads/main")
 }
 
+// No backup has seen the new commit, so only the disk can tell that Git has packed a ref.
+func TestSecondRestoreSparesPackedRef(t *testing.T) {
+	const refs = "files/album/.git/refs/heads/"
+	tests := []struct {
+		name    string
+		age     time.Duration // of packed-refs
+		hasMain bool
+	}{
+		{name: "packed after the loss", age: -time.Minute},
+		{name: "packed before the loss", age: time.Hour, hasMain: true},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			p := withPhotos(t)
+			p.write(refs+"idea", "another commit")
+			p.restoresOnlyGit()
+			p.check(os.RemoveAll(p.path(refs)))
+			p.write("files/album/.git/packed-refs", "1234 refs/heads/main\n")
+			p.check(os.Chtimes(p.path("files/album/.git/packed-refs"), time.Time{}, time.Now().Add(-tt.age)))
+
+			p.run(exitOK, "restore", "--lost")
+			p.hasAlbum("")
+			p.hasFile(refs+"idea", "another commit")
+			if tt.hasMain {
+				p.hasFile(refs+"main", "the old commit")
+			} else {
+				p.lacksFile(refs + "main")
+			}
+			p.run(exitOK, "backup")
+		})
+	}
+}
+
 // A killed restore leaves a whole file under its temporary name, and directories without their modes.
 func TestRestoreOfLostFilesContinuesAfterKill(t *testing.T) {
 	p := withPhotos(t)

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -214,9 +215,10 @@ func (h *History) planLost(
 	}
 
 	files, older, failed := dest.missing(slices.Concat(found.Lost, found.Along), l.Garbled)
+	files, unread := dest.withoutPackedRefs(files, l.present.Time)
 	files, linked := dest.withoutLinked(files)
 	files = append(files, dest.unfinishedDirs(slices.Concat(found.Lost, found.Along, found.Awaited))...)
-	done.Failed = slices.Concat(done.Failed, failed, linked)
+	done.Failed = slices.Concat(done.Failed, failed, unread, linked)
 	if len(older) > 0 {
 		dir := filepath.Join(l.present.Top, loss.Found{Lost: older}.Dir())
 		done.Gaps = append(done.Gaps, report.Gap{
@@ -309,6 +311,48 @@ func (d destination) missing(
 		}
 	}
 	return missing, older, failed
+}
+
+// withoutPackedRefs returns files without the refs that Git has packed since a time. The old file of such a ref would
+// hide the new commits. failed has an error for each ref whose state is unknown.
+func (d destination) withoutPackedRefs(
+	files []loss.File, since time.Time,
+) (rest []loss.File, failed []report.FileError) {
+	for _, f := range files {
+		project, ref, isRef := strings.Cut(f.Path, "/.git/refs/")
+		gitDir := project + "/.git"
+
+		// A copy of only some refs has no .git around it.
+		if !isRef || len(gitDir) < len(d.inside) {
+			rest = append(rest, f)
+			continue
+		}
+
+		packed, err := packedSince(d.pathOf(gitDir), "refs/"+ref, since)
+		switch {
+		case err != nil:
+			failed = append(failed, report.FileError{Path: d.pathOf(f.Path), Err: err.Error()})
+		case !packed:
+			rest = append(rest, f)
+		}
+	}
+	return rest, failed
+}
+
+// packedSince reports whether the file packed-refs in gitDir has changed since a time, and lists ref. A restored file
+// does not count, because it has its old time. See gitrepository-layout(5).
+func packedSince(gitDir, ref string, since time.Time) (bool, error) {
+	name := filepath.Join(gitDir, "packed-refs")
+	info, err := os.Stat(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil || !info.ModTime().After(since) {
+		return false, err
+	}
+
+	lines, err := os.ReadFile(name)
+	return bytes.Contains(lines, []byte(" "+ref+"\n")), err
 }
 
 // unfinishedDirs returns the directories at and above files to which an interrupted restore has not given their
