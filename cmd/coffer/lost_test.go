@@ -420,14 +420,17 @@ func TestSecondRestoreSparesPackedRef(t *testing.T) {
 			p.write("files/album/.git/packed-refs", "1234 refs/heads/main\n")
 			p.check(os.Chtimes(p.path("files/album/.git/packed-refs"), time.Time{}, time.Now().Add(-tt.age)))
 
-			p.run(exitOK, "restore", "--lost")
-			p.hasAlbum("")
-			p.hasFile(refs+"idea", "another commit")
 			if tt.hasMain {
+				p.run(exitOK, "restore", "--lost")
 				p.hasFile(refs+"main", "the old commit")
 			} else {
+				p.hasGap("might hide newer commits", exitIncomplete, "restore", "--lost")
 				p.lacksFile(refs + "main")
+				p.run(exitOK, "restore", "--lost", p.path(refs+"main"), "--to", p.path("copy"))
+				p.hasFile("copy/main", "the old commit")
 			}
+			p.hasAlbum("")
+			p.hasFile(refs+"idea", "another commit")
 			p.run(exitOK, "backup")
 		})
 	}

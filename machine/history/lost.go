@@ -215,10 +215,10 @@ func (h *History) planLost(
 	}
 
 	files, older, failed := dest.missing(slices.Concat(found.Lost, found.Along), l.Garbled)
-	files, unread := dest.withoutPackedRefs(files, l.present.Time)
+	files, packed := dest.withoutPackedRefs(files, l.present.Time)
 	files, linked := dest.withoutLinked(files)
 	files = append(files, dest.unfinishedDirs(slices.Concat(found.Lost, found.Along, found.Awaited))...)
-	done.Failed = slices.Concat(done.Failed, failed, unread, linked)
+	done.Failed = slices.Concat(done.Failed, failed, packed, linked)
 	if len(older) > 0 {
 		dir := filepath.Join(l.present.Top, loss.Found{Lost: older}.Dir())
 		done.Gaps = append(done.Gaps, report.Gap{
@@ -313,11 +313,13 @@ func (d destination) missing(
 	return missing, older, failed
 }
 
-// withoutPackedRefs returns files without the refs that Git has packed since a time. The old file of such a ref would
-// hide the new commits. failed has an error for each ref whose state is unknown.
+// withoutPackedRefs returns files without the refs that Git may have packed since a time, and an error for each of
+// these. The old file of such a ref would hide new commits. But Git also rewrites packed-refs with its old lines, so
+// only the user can tell which version is newer.
 func (d destination) withoutPackedRefs(
 	files []loss.File, since time.Time,
 ) (rest []loss.File, failed []report.FileError) {
+	const cause = "it might hide newer commits in packed-refs; to compare them, add --to DIR"
 	for _, f := range files {
 		project, ref, isRef := strings.Cut(f.Path, "/.git/refs/")
 		gitDir := project + "/.git"
@@ -332,7 +334,9 @@ func (d destination) withoutPackedRefs(
 		switch {
 		case err != nil:
 			failed = append(failed, report.FileError{Path: d.pathOf(f.Path), Err: err.Error()})
-		case !packed:
+		case packed:
+			failed = append(failed, report.FileError{Path: d.pathOf(f.Path), Err: cause})
+		default:
 			rest = append(rest, f)
 		}
 	}
