@@ -58,7 +58,14 @@ func isHome(path string) bool {
 		return false
 	}
 	owner, err := user.LookupId(fmt.Sprint(dir.UID))
-	return err == nil && filepath.Clean(owner.HomeDir) == path
+	if err != nil {
+		return false
+	}
+
+	// The list of users may name the home folder through a symlink.
+	home, homeErr := os.Stat(owner.HomeDir)
+	info, err := os.Stat(path)
+	return homeErr == nil && err == nil && os.SameFile(home, info)
 }
 
 // systemJunk is excluded from the backup of a whole machine: virtual file systems, temporary files,

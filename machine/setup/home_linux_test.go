@@ -1,7 +1,9 @@
 package setup
 
 import (
+	"os"
 	"os/user"
+	"path/filepath"
 	"testing"
 
 	"coffer/internal/ignore"
@@ -26,5 +28,13 @@ func TestHomesOfOthers(t *testing.T) {
 	}
 	if !isHome("/home/anna") || isHome("/home/anna/work") || isHome(t.TempDir()) {
 		t.Error("isHome is wrong")
+	}
+
+	link := filepath.Join(t.TempDir(), "link")
+	if err := os.Symlink(filepath.Dir(root.HomeDir), link); err != nil {
+		t.Fatal(err)
+	}
+	if !isHome(filepath.Join(link, filepath.Base(root.HomeDir))) {
+		t.Error("another path to a home folder does not count")
 	}
 }
