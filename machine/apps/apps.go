@@ -91,9 +91,9 @@ func hasDump(u *config.User, dir string) bool {
 	return slices.ContainsFunc(u.Folders, func(f config.Folder) bool { return f.Path == dir+".sql" })
 }
 
-// Undumped returns the running database servers whose files are backed up without a dump. It ignores servers that
-// coffer cannot reach, because many desktop programs run their own as a cache. It also ignores folders with a command
-// that may stop the server.
+// Undumped returns the running database servers whose files are backed up without a dump. It ignores a server in a
+// hidden folder if coffer cannot reach it, because many desktop programs run their own as a cache. It also ignores
+// folders with a command that may stop the server.
 func Undumped(ctx context.Context, u *config.User) []Server {
 	ctx, cancel := context.WithTimeout(ctx, askTime)
 	defer cancel()
@@ -101,7 +101,7 @@ func Undumped(ctx context.Context, u *config.User) []Server {
 		f := folderContaining(u, p)
 		return f != nil && f.Before == "" && !hasDump(u, p)
 	})
-	return slices.DeleteFunc(all, func(s Server) bool { return s.Err != nil })
+	return slices.DeleteFunc(all, func(s Server) bool { return s.Err != nil && strings.Contains(s.Dir, "/.") })
 }
 
 // dumpPatterns returns the patterns that leave the server of a dump out of the backup of a folder. They also leave out

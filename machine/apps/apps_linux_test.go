@@ -37,22 +37,45 @@ func TestPlantedServer(t *testing.T) {
 		{"container", "touch ibdata1", ".", 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			cmd := exec.CommandContext(t.Context(), "python3", "-c",
-				"import os, time; open('/proc/self/comm', 'w').write('postgres'); os.chroot('"+c.root+"'); print(flush=True); time.sleep(600)")
-			cmd.Dir, _ = filepath.EvalSymlinks(t.TempDir())
-			testuser.Shell(t, cmd.Dir, c.plant)
-			ready, _ := cmd.StdoutPipe()
-			if err := cmd.Start(); err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { cmd.Wait() })
-			if _, err := ready.Read(make([]byte, 1)); err != nil {
-				t.Fatal(err)
-			}
-			if got := Find(t.Context(), func(dir string) bool { return dir == cmd.Dir }); len(got) != c.want {
+			planted, _ := filepath.EvalSymlinks(t.TempDir())
+			testuser.Shell(t, planted, c.plant)
+			startSilentServer(t, planted, c.root)
+			if got := Find(t.Context(), func(dir string) bool { return dir == planted }); len(got) != c.want {
 				t.Errorf("found %+v", got)
 			}
 		})
+	}
+}
+
+// startSilentServer starts a process in dir that has the name of a server, but answers nobody. root is its root folder.
+func startSilentServer(t *testing.T, dir, root string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "python3", "-c", "import os, time; "+
+		"open('/proc/self/comm', 'w').write('postgres'); os.chroot('"+root+"'); print(flush=True); time.sleep(600)")
+	cmd.Dir = dir
+	ready, _ := cmd.StdoutPipe()
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { cmd.Wait() })
+	if _, err := ready.Read(make([]byte, 1)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// Both servers refuse coffer. The owner must learn of hers, but not of the cache of her mail program.
+func TestUndumpedNamesUnreachableServer(t *testing.T) {
+	need.Root(t)
+	need.Programs(t, "python3")
+	home, _ := filepath.EvalSymlinks(t.TempDir())
+	for _, dir := range []string{"shop", ".local/share/mail"} {
+		testuser.Shell(t, home, "mkdir -p "+dir+"; touch "+dir+"/ibdata1")
+		startSilentServer(t, filepath.Join(home, dir), "/")
+	}
+
+	got := Undumped(t.Context(), &config.User{Folders: []config.Folder{{Path: home}}})
+	if len(got) != 1 || got[0].Dir != filepath.Join(home, "shop") || got[0].Err == nil {
+		t.Errorf("found %+v", got)
 	}
 }
 

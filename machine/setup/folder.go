@@ -164,7 +164,12 @@ func TryDump(
 
 	what := fmt.Sprintf("%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name)
 	if err != nil {
-		notes.Warn("apps", "", "%s, and coffer cannot save a dump: %v", what, err)
+		hint := ""
+		if s.Err != nil && s.Container == "" {
+			hint = "If it needs a password, put it in ~/.my.cnf or ~/.pgpass. Then: " +
+				apps.Sudo() + "coffer add " + human.ShellWord(s.Dir)
+		}
+		notes.Warn("apps", hint, "%s, and coffer cannot save a dump: %v", what, err)
 		return dump, false
 	}
 
