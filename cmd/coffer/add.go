@@ -81,7 +81,7 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 	var notes machine.Findings
 	if len(folder.Command) == 0 && folder.Before == "" {
 		missing, notes = setup.WithApps(ctx, m.Settings, folder)
-	} else if _, err := folderAt(m.Settings, folder.Path); err == nil {
+	} else if _, err := folderAt(m.Settings, withDefaults.Path); err == nil {
 		missing = nil
 	}
 
@@ -139,7 +139,7 @@ func (a *app) add(ctx context.Context, m *machine.Machine, args []string, f *add
 func chooseSource(settings *config.User, args []string, as string, folder *config.Folder) error {
 	switch {
 	case as != "" && len(args) > 0:
-		folder.Path = absolute(as)
+		folder.Path = config.FolderName(absolute(as))
 		folder.Command = args
 		return nil
 	case as != "" || len(args) == 0:

@@ -53,8 +53,7 @@ func (a *app) offerDumps(ctx context.Context, f *setupFlags, settings *config.Us
 			continue
 		}
 		settings.Folders = append(settings.Folders, dump)
-		a.printText("A dump of the %s server will be backed up each night, as %s.",
-			s.Name, config.FolderName(dump.Path))
+		a.printText("A dump of the %s server will be backed up each night, as %s.", s.Name, dump.Path)
 	}
 	return nil
 }

@@ -62,14 +62,19 @@ func (h *History) Exclusions(before, after *snapshot.Snapshot) *Exclusions {
 		return e
 	}
 
+	for i, f := range u.Folders {
+		// A wrong path becomes empty, and matches nothing.
+		u.Folders[i].Path, _ = config.Expand(filepath.Dir(h.Target.Machine.File), f.Path)
+	}
+
+	top := h.Top(after)
 	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool {
-		here, _ := config.Expand(filepath.Dir(h.Target.Machine.File), f.Path) // a wrong path matches nothing
-		return here == h.Top(after) || here == after.Path || "/s3/"+f.Bucket == after.Source
+		return f.Path == top || f.Path == after.Path || "/s3/"+f.Bucket == after.Source
 	})
 	if i >= 0 {
 		e.folder = u.Folders[i]
 	}
-	e.patterns = append(ignore.Folder(after.Path, e.folder.Exclude), ignore.New(apps.WithoutDumped(u, after.Path))...)
+	e.patterns = append(ignore.Folder(after.Path, e.folder.Exclude), ignore.New(apps.WithoutDumped(u, top))...)
 	return e
 }
 

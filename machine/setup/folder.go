@@ -176,5 +176,8 @@ func TryDump(
 	notes.OK("apps", "%s, so coffer saves a dump", what)
 	(*notes)[len(*notes)-1].Fix = fmt.Sprintf("Tried it: %s in %s. To save one now: coffer backup %s",
 		human.Size(size), took.Round(time.Second), human.ShellWord(dump.Path))
+
+	// A new machine may have another home folder, and finds the backups only by the short name.
+	dump.Path = config.FolderName(dump.Path)
 	return dump, true
 }

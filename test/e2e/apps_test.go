@@ -66,7 +66,7 @@ func (m *machine) offersDump(server string) {
 		s := m.Types("env", "XDG_STATE_HOME="+dir, "coffer", "--config", dir+"/settings", "setup", "--folder", "src",
 			"--target", m.T.TempDir(), "--paper-key", dir+"/key")
 		s.Answers("Save a dump of your "+server+" server each night?", answer).Ends(0)
-		if got := m.Succeeds("grep", "src/db.sql", dir+"/settings"); got != want {
+		if got := m.Succeeds("grep", "~/src/db.sql", dir+"/settings"); got != want {
 			m.T.Errorf("after %q, the settings have a dump: %t", answer, got)
 		}
 	}
