@@ -17,7 +17,8 @@ import (
 	"coffer/internal/human"
 )
 
-// ShrunkError means that a stream has less than a tenth of its last size. AllowUnmounted in [BackupOptions] accepts it.
+// ShrunkError means that a stream has less than a tenth of its last size. On a new machine, the limit for the first
+// stream is nine tenths. AllowUnmounted in [BackupOptions] accepts it.
 type ShrunkError struct {
 	Last *snapshot.Snapshot
 	Size int64
@@ -89,12 +90,24 @@ func (r *Repo) stream(
 			s.Parent = old.ID
 		}
 	}
-	if last != nil && !o.AllowUnmounted && stats.Bytes < last.Stats.Bytes/10 {
+	if last != nil && !o.AllowUnmounted && stats.Bytes < r.leastSizeAfter(last) {
 		return nil, rep, &ShrunkError{Last: last, Size: stats.Bytes}
 	}
 
 	r.metrics.count(&rep)
 	return s, rep, publisher.Save(ctx, s)
+}
+
+// leastSizeAfter returns the size in bytes below which the stream that follows last has shrunk too much.
+func (r *Repo) leastSizeAfter(last *snapshot.Snapshot) int64 {
+	tenth := last.Stats.Bytes / 10
+	if r.Made(last) {
+		return tenth
+	}
+
+	// The database server of a new machine is empty at first. Its dump may be almost as large as that of a small
+	// database, because it contains the server's own tables.
+	return 9 * tenth
 }
 
 // storeStream stores body as the only file of a directory, and returns the directory.

@@ -2,8 +2,14 @@ package main
 
 import (
 	"os"
+	"strings"
 	"testing"
 )
+
+// fakeServer is a shell line that stands for both the dump program and the client. Its dump is the file "data", and it
+// adds what it gets to the file "received".
+const fakeServer = "cat >>~/received; cat ~/data; : mariadb-dump -u root --single-transaction --all-databases " +
+	"--routines --events --flush-privileges"
 
 // With --yes, nobody reads a warning before the load. An offline target matters only if it may have a newer dump.
 func TestLoadWithYesRefusesOldDump(t *testing.T) {
@@ -11,11 +17,8 @@ func TestLoadWithYesRefusesOldDump(t *testing.T) {
 	p.addSecond()
 	dump := p.path("db.sql")
 
-	// This shell line stands for both the dump program and the client. It records what the server would get.
-	const server = "cat >>~/received; cat ~/data; : mariadb-dump -u root --single-transaction --all-databases " +
-		"--routines --events --flush-privileges"
 	p.write("data", "monday")
-	p.run(exitOK, "add", "--as", dump, "--", "sh", "-c", server)
+	p.run(exitOK, "add", "--as", dump, "--", "sh", "-c", fakeServer)
 	p.run(exitOK, "backup")
 	p.backsUpWithout("second")
 	p.check(os.Rename(p.path("second"), p.path("away")))
@@ -39,4 +42,29 @@ func TestLoadWithYesRefusesOldDump(t *testing.T) {
 		}
 	}
 	t.Error("the target has no dump")
+}
+
+// The dump of a small database is not much larger than that of the empty server on the new machine.
+func TestEmptyServerOfNewMachineKeepsDump(t *testing.T) {
+	empty := strings.Repeat("system table\n", 100)
+	shop := empty + strings.Repeat("order\n", 50)
+	p := withFiles(t)
+	p.write("data", shop)
+	p.run(exitOK, "add", "--as", p.path("db.sql"), "--", "sh", "-c", fakeServer)
+	p.run(exitOK, "backup")
+
+	next, _ := p.successor(exitOK)
+	next.write("data", empty)
+	next.says("If the server is new or has lost its data: coffer load", exitFailed, "backup")
+	next.says("has loaded", exitOK, "load", next.path("db.sql"), "--yes")
+	received, err := os.ReadFile(next.path("received"))
+	if err != nil || !strings.HasSuffix(string(received), shop) {
+		t.Errorf("the server has not got the orders: %v", err)
+	}
+
+	// Once the machine has a dump of its own, the database may shrink.
+	next.write("data", shop)
+	next.run(exitOK, "backup")
+	next.write("data", empty)
+	next.run(exitOK, "backup")
 }
