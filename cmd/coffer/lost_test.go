@@ -426,12 +426,13 @@ func TestSecondRestoreSparesPackedRef(t *testing.T) {
 			} else {
 				p.hasGap("might hide newer commits", exitIncomplete, "restore", "--lost")
 				p.lacksFile(refs + "main")
-				p.run(exitOK, "restore", "--lost", p.path(refs+"main"), "--to", p.path("copy"))
-				p.hasFile("copy/main", "the old commit")
 			}
 			p.hasAlbum("")
 			p.hasFile(refs+"idea", "another commit")
+
 			p.run(exitOK, "backup")
+			p.run(exitOK, "restore", p.path(refs+"main"), "--to", p.path("copy"))
+			p.hasFile("copy/main", "the old commit")
 		})
 	}
 }

@@ -319,7 +319,7 @@ func (d destination) missing(
 func (d destination) withoutPackedRefs(
 	files []loss.File, since time.Time,
 ) (rest []loss.File, failed []report.FileError) {
-	const cause = "it might hide newer commits in packed-refs; to compare them, add --to DIR"
+	const cause = "it might hide newer commits in packed-refs; to compare them, restore this file with --to DIR"
 	for _, f := range files {
 		project, ref, isRef := strings.Cut(f.Path, "/.git/refs/")
 		gitDir := project + "/.git"
