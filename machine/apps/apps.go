@@ -101,7 +101,18 @@ func Undumped(ctx context.Context, u *config.User) []Server {
 		f := folderContaining(u, p)
 		return f != nil && f.Before == "" && !hasDump(u, p)
 	})
-	return slices.DeleteFunc(all, func(s Server) bool { return s.Err != nil && strings.Contains(s.Dir, "/.") })
+	return slices.DeleteFunc(all, func(s Server) bool {
+		return s.Err != nil && isHidden(folderContaining(u, s.Dir), s.Dir)
+	})
+}
+
+// isHidden reports whether dir is in a hidden folder below f, or is one. f may be nil.
+func isHidden(f *config.Folder, dir string) bool {
+	if f == nil {
+		return false
+	}
+	at, _ := config.Within(f.Path, dir)
+	return at != "." && strings.Contains("/"+at, "/.")
 }
 
 // dumpPatterns returns the patterns that leave the server of a dump out of the backup of a folder. They also leave out

@@ -164,12 +164,7 @@ func TryDump(
 
 	what := fmt.Sprintf("%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name)
 	if err != nil {
-		hint := ""
-		if s.Err != nil && s.Container == "" {
-			hint = "If it needs a password, put it in ~/.my.cnf or ~/.pgpass. Then: " +
-				apps.Sudo() + "coffer add " + human.ShellWord(s.Dir)
-		}
-		notes.Warn("apps", hint, "%s, and coffer cannot save a dump: %v", what, err)
+		notes.Warn("apps", loginHint(s), "%s, and coffer cannot save a dump: %v", what, err)
 		return dump, false
 	}
 
@@ -180,4 +175,26 @@ func TryDump(
 	// A new machine may have another home folder, and finds the backups only by the short name.
 	dump.Path = config.FolderName(dump.Path)
 	return dump, true
+}
+
+// loginHint says how to get a dump of a server that coffer cannot reach. For other servers, it returns "".
+func loginHint(s apps.Server) string {
+	if s.Err == nil {
+		return ""
+	}
+
+	add := apps.Sudo() + "coffer add "
+	own := "To use your own dump command: " + add + "--as " + human.ShellWord(s.Dump().Path) + " -- COMMAND"
+	if s.Container != "" {
+		return own
+	}
+
+	// The dump of PostgreSQL runs as the server's user.
+	file := "~/.my.cnf"
+	if owner := s.Dump().User; owner != "" {
+		file = "~" + owner + "/.pgpass"
+	} else if apps.Sudo() != "" {
+		file = "~root/.my.cnf"
+	}
+	return "If the server needs a password, put it in " + file + ". Then: " + add + human.ShellWord(s.Dir) + "\n" + own
 }
