@@ -262,3 +262,17 @@ func (a *app) reloadService(ctx context.Context, u *config.User) error {
 	}
 	return nil
 }
+
+// useHomeOfRoot gives "~" in the settings of the whole machine the meaning that it has for the service. "sudo -E" keeps
+// the caller's $HOME. Her folders would get names with "~", and the service would back up those of root instead.
+func (a *app) useHomeOfRoot() error {
+	if os.Getenv("SUDO_USER") == "" || a.configFile != config.SystemFile {
+		return nil
+	}
+
+	root, err := user.LookupId("0")
+	if err != nil {
+		return fmt.Errorf("finding the home folder of root: %w", err)
+	}
+	return os.Setenv("HOME", root.HomeDir)
+}

@@ -84,6 +84,9 @@ func (a *app) execute(ctx context.Context, args []string) int {
 		if err := cmd.ValidateFlagGroups(); err != nil {
 			return cmd.FlagErrorFunc()(cmd, err)
 		}
+		if err := a.useHomeOfRoot(); err != nil {
+			return err
+		}
 		reportChangedSettings = a.watchSettings()
 		return nil
 	}

@@ -19,7 +19,7 @@ func xdgDir(variable, rest string) string {
 	}
 	dir, err := os.UserHomeDir()
 	if err != nil {
-		// The service of the whole machine has no $HOME, and needs none.
+		// Settings that name their own folders need no $HOME.
 		dir = "/"
 	}
 	return filepath.Join(dir, rest, "coffer")

@@ -118,8 +118,10 @@ func prepareUnit(ctx context.Context, username string, args []string) (*exec.Cmd
 		// The journal shows the description. Its default is the command line, which may contain a password.
 		"--description=Command from coffer's settings",
 	}
-	if username != "" {
-		wrapped = append(wrapped, "--uid="+username)
+
+	// Only with --uid does a unit of the system get $HOME, where programs look for passwords.
+	if username != "" || os.Geteuid() == 0 {
+		wrapped = append(wrapped, "--uid="+cmp.Or(username, "0"))
 	}
 	wrapped = append(wrapped, "--", args[0])
 	for _, arg := range args[1:] {

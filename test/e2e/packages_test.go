@@ -89,8 +89,16 @@ func wholeMachine(b *booted) {
 		coffer setup --yes --folder /srv/data --target /srv/disk --paper-key /root/paper.key
 		test -e /etc/coffer/coffer.toml
 		coffer add --as /dumps/shop.sql --user nobody -- id -un
+		mkdir -p /root/notes /home/caller/notes; echo root >/root/notes/file; echo caller >/home/caller/notes/file
+		coffer add /root/notes
+		SUDO_USER=nobody HOME=/home/caller coffer add /home/caller/notes # as with "sudo -E"
+		coffer add --as /root/home.txt -- printenv HOME
+		systemctl restart coffer.service
 		coffer backup
 		test "$(coffer restore /dumps/shop.sql --to -)" = nobody
+		test "$(coffer restore /root/notes/file --to -)" = root
+		test "$(coffer restore /home/caller/notes/file --to -)" = caller
+		test "$(coffer restore /root/home.txt --to -)" = /root
 		coffer pause # otherwise, a busy machine may back up the change first
 		echo changed > /srv/data/file; coffer restore /srv/data/file; test "$(cat /srv/data/file)" = first
 		coffer pause off
