@@ -8,6 +8,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -266,7 +267,8 @@ func (a *app) reloadService(ctx context.Context, u *config.User) error {
 // useHomeOfRoot gives "~" in the settings of the whole machine the meaning that it has for the service. "sudo -E" keeps
 // the caller's $HOME. Her folders would get names with "~", and the service would back up those of root instead.
 func (a *app) useHomeOfRoot() error {
-	if os.Getenv("SUDO_USER") == "" || a.configFile != config.SystemFile {
+	// Only Linux has such a service.
+	if runtime.GOOS != "linux" || os.Getenv("SUDO_USER") == "" || a.configFile != config.SystemFile {
 		return nil
 	}
 
