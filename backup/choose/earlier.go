@@ -41,7 +41,7 @@ func (c *chooser) noteUnseen(ctx context.Context, p Part) {
 		isSeen := func(o Backup) bool { return !o.Order().After(comparedUntil) && o.Root.Subtree == b.Root.Subtree }
 		if !slices.ContainsFunc(c.all, isSeen) && !c.isComparedCheckpoint(b) {
 			const knownLater = true
-			c.noteAhead(ctx, p, b, p.Path, knownLater)
+			c.noteAhead(ctx, p, b, p.Path, knownLater, nil)
 		}
 		if !b.Incomplete {
 			c.noteInheritedStale(ctx, p, b)
@@ -76,9 +76,44 @@ func (c *chooser) noteStale(ctx context.Context, p Part) {
 	for _, path := range paths {
 		for _, b := range others {
 			const knownLater = false
-			c.noteAhead(ctx, p, b, path, knownLater)
+			c.noteAhead(ctx, p, b, path, knownLater, c.versionsBefore(ctx, b, p.Backup, path))
 		}
 	}
+}
+
+// versionsBefore returns the files in path that the repository of own had when b began. It returns nil unless b has
+// read path, and that repository has not read it since. If a backup cannot be read, it also returns nil, and only the
+// times of the files decide.
+func (c *chooser) versionsBefore(ctx context.Context, b, own Backup, path string) map[string]version {
+	if b.Incomplete || b.History != own.History {
+		return nil
+	}
+	if stale, err := staleIn(ctx, b, path); err != nil || len(stale) > 0 {
+		return nil
+	}
+
+	for _, o := range c.all {
+		if o.Repo != own.Repo || o.Source != own.Source || o.after(own) {
+			continue
+		}
+		if b.after(o) {
+			state, _ := readState(ctx, o, path)
+			return state.files
+		}
+		if stale, _ := staleIn(ctx, o, path); !slices.Contains(stale, path) {
+			return nil
+		}
+	}
+	return nil
+}
+
+// staleIn is [stalePaths] for a path in b.
+func staleIn(ctx context.Context, b Backup, path string) ([]string, error) {
+	p, err := partIn(ctx, b, path)
+	if err != nil {
+		return nil, err
+	}
+	return stalePaths(ctx, p)
 }
 
 // noteInheritedStale is like noteStale, for the last backup of an earlier machine. The next machine may have restored
@@ -111,7 +146,7 @@ func (c *chooser) noteInheritedStale(ctx context.Context, p Part, last Backup) {
 		for _, b := range others {
 			missed := c.neverArrived(ctx, b, last, path)
 			if missed || !deletedSince {
-				c.noteAhead(ctx, p, b, path, missed)
+				c.noteAhead(ctx, p, b, path, missed, nil)
 			}
 		}
 	}
@@ -193,7 +228,12 @@ func stalePaths(ctx context.Context, p Part) (paths []string, err error) {
 //
 // The user may have deleted a file that only b has. So such a file counts only if p could not read it, or if b shows a
 // later state of path: either the caller knows this (knownLater), or b has the most recent change.
-func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, knownLater bool) {
+//
+// A later version may have an earlier time, for example because the clock was set back. So each other version counts
+// if p still has the one in before, which is nil or the result of [chooser.versionsBefore].
+func (c *chooser) noteAhead(
+	ctx context.Context, p Part, b Backup, path string, knownLater bool, before map[string]version,
+) {
 	theirs, err := readState(ctx, b, path)
 	if err != nil {
 		c.gaps = append(c.gaps, Unreadable(b, err))
@@ -209,7 +249,9 @@ func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, 
 	files := 0
 	for path, version := range theirs.files {
 		own, has := ours.files[path]
-		newer := has && version.modified.Sub(own.modified) > coarseTime
+		old, had := before[path]
+		replaced := had && own.resembles(old) && !own.resembles(version)
+		newer := has && (replaced || version.modified.Sub(own.modified) > coarseTime)
 		missing := !has && (isLater || ours.neverSaved(path))
 		if (newer || missing) && c.expectsFile(p, path, version.size) {
 			files++
@@ -223,6 +265,11 @@ func (c *chooser) noteAhead(ctx context.Context, p Part, b Backup, path string, 
 	g.Path = path
 	g.Other = b
 	c.gaps = append(c.gaps, g)
+}
+
+// resembles reports whether two versions have the same size and time.
+func (v version) resembles(other version) bool {
+	return v.size == other.size && v.modified.Sub(other.modified).Abs() <= coarseTime
 }
 
 // pathState is what a backup has at or below a path.
