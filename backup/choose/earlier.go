@@ -6,6 +6,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"coffer/backup/report"
@@ -76,7 +77,8 @@ func (c *chooser) noteStale(ctx context.Context, p Part) {
 	for _, path := range paths {
 		for _, b := range others {
 			const knownLater = false
-			c.noteAhead(ctx, p, b, path, knownLater, c.versionsBefore(ctx, b, p.Backup, path))
+			before := sync.OnceValue(func() map[string]version { return c.versionsBefore(ctx, b, p.Backup, path) })
+			c.noteAhead(ctx, p, b, path, knownLater, before)
 		}
 	}
 }
@@ -96,7 +98,9 @@ func (c *chooser) versionsBefore(ctx context.Context, b, own Backup, path string
 		if o.Repo != own.Repo || o.Source != own.Source || o.after(own) {
 			continue
 		}
-		if b.after(o) {
+
+		// Backups to two targets may overlap. Then o may have read a file later than b, although it began first.
+		if ended := o.Order().Add(o.End.Sub(o.Time)); b.after(o) && !ended.After(b.Order()) {
 			state, _ := readState(ctx, o, path)
 			return state.files
 		}
@@ -230,9 +234,10 @@ func stalePaths(ctx context.Context, p Part) (paths []string, err error) {
 // later state of path: either the caller knows this (knownLater), or b has the most recent change.
 //
 // A later version may have an earlier time, for example because the clock was set back. So each other version counts
-// if p still has the one in before, which is nil or the result of [chooser.versionsBefore].
+// if p still has the one from [chooser.versionsBefore]. before returns these. It may be nil, and is called only if
+// needed, because it reads many backups.
 func (c *chooser) noteAhead(
-	ctx context.Context, p Part, b Backup, path string, knownLater bool, before map[string]version,
+	ctx context.Context, p Part, b Backup, path string, knownLater bool, before func() map[string]version,
 ) {
 	theirs, err := readState(ctx, b, path)
 	if err != nil {
@@ -249,9 +254,12 @@ func (c *chooser) noteAhead(
 	files := 0
 	for path, version := range theirs.files {
 		own, has := ours.files[path]
-		old, had := before[path]
-		replaced := had && own.resembles(old) && !own.resembles(version)
-		newer := has && (replaced || version.modified.Sub(own.modified) > coarseTime)
+		newer := has && version.modified.Sub(own.modified) > coarseTime
+		if has && !newer && !own.resembles(version) && before != nil {
+			old, had := before()[path]
+			newer = had && own.resembles(old)
+		}
+
 		missing := !has && (isLater || ours.neverSaved(path))
 		if (newer || missing) && c.expectsFile(p, path, version.size) {
 			files++
