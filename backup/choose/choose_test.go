@@ -63,6 +63,7 @@ func (r *repository) Walk(_ context.Context, s *snapshot.Snapshot, name string, 
 //	name@3!      the same file, which the backup could not read and has kept
 //	=2           made by machine 2
 //	seen1        this machine has seen backup 1 of an earlier one
+//	slow         the backup ends after the next one has begun
 //	checkpoint, damaged, offline, dump, bucket, moved (the source had another path), twin (of the backup before)
 func parse(t *testing.T, lines []string) []Backup {
 	var all []Backup
@@ -87,6 +88,8 @@ func parse(t *testing.T, lines []string) []Backup {
 			switch {
 			case word == "checkpoint":
 				s.Incomplete = true
+			case word == "slow":
+				s.End = day(i + 2).Add(time.Hour)
 			case word == "damaged":
 				delete(repo.files, s)
 			case word == "offline":
@@ -247,6 +250,14 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1!"}},
 		{name: "gap/kept file is the newest", path: "/h", want: "/h=3",
 			backups: []string{"B /h f@1", "A /h f@2", "A /h f@2!"}},
+		{name: "gap/kept file has a later version with an earlier time", path: "/h", want: "/h=3 !newer 2",
+			backups: []string{"A /h f@1", "B /h f@0", "A /h f@1!"}},
+		{name: "gap/kept file was read again after that version", path: "/h", want: "/h=4",
+			backups: []string{"A /h f@1", "B /h f@0", "A /h f@1", "A /h f@1!"}},
+		{name: "gap/kept file is from a backup that is gone", path: "/h", want: "/h=3",
+			backups: []string{"A /h f@0", "B /h f@1", "A /h f@2!"}},
+		{name: "gap/kept file is from a backup that ended later", path: "/h", want: "/h=3",
+			backups: []string{"A /h slow f@1", "B /h f@0", "A /h f@1!"}},
 		{name: "gap/unread file is saved elsewhere", path: "/h", want: "/h=2 !newer 1",
 			backups: []string{"A /h f@1 g@1", "B /h f@? g@2"}},
 		{name: "gap/next machine lacks an unread file", path: "/h", want: "/h=3 !newer 1",
