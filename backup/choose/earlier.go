@@ -233,9 +233,9 @@ func stalePaths(ctx context.Context, p Part) (paths []string, err error) {
 // The user may have deleted a file that only b has. So such a file counts only if p could not read it, or if b shows a
 // later state of path: either the caller knows this (knownLater), or b has the most recent change.
 //
-// A later version may have an earlier time, for example because the clock was set back. So each other version counts
-// if p still has the one from [chooser.versionsBefore]. before returns these. It may be nil, and is called only if
-// needed, because it reads many backups.
+// A later version may have an earlier time, for example because the clock was set back. So a different version in b
+// also counts if p still has the version from before b. The function before returns the result of
+// [chooser.versionsBefore], and may be nil. It reads many backups, so it is called only for a file that differs.
 func (c *chooser) noteAhead(
 	ctx context.Context, p Part, b Backup, path string, knownLater bool, before func() map[string]version,
 ) {
