@@ -84,13 +84,18 @@ func (c *chooser) noteStale(ctx context.Context, p Part) {
 }
 
 // versionsBefore returns the files in path that the repository of own had when b began. It returns nil unless b has
-// read path, and that repository has not read it since. If a backup cannot be read, it also returns nil, and only the
-// times of the files decide.
+// read path, and that repository has not read it since. If one of these backups cannot be read, nobody knows which
+// version is later. Then it adds a gap, and returns nil.
 func (c *chooser) versionsBefore(ctx context.Context, b, own Backup, path string) map[string]version {
 	if b.Incomplete || b.History != own.History {
 		return nil
 	}
-	if stale, err := staleIn(ctx, b, path); err != nil || len(stale) > 0 {
+	stale, err := staleIn(ctx, b, path)
+	if err != nil {
+		c.gaps = append(c.gaps, Unreadable(b, err))
+		return nil
+	}
+	if len(stale) > 0 {
 		return nil
 	}
 
@@ -101,19 +106,32 @@ func (c *chooser) versionsBefore(ctx context.Context, b, own Backup, path string
 
 		// Backups to two targets may overlap. Then o may have read a file later than b, although it began first.
 		if ended := o.Order().Add(o.End.Sub(o.Time)); b.after(o) && !ended.After(b.Order()) {
-			state, _ := readState(ctx, o, path)
+			state, err := readState(ctx, o, path)
+			if err != nil {
+				c.gaps = append(c.gaps, Unreadable(o, err))
+				return nil
+			}
 			return state.files
 		}
-		if stale, _ := staleIn(ctx, o, path); !slices.Contains(stale, path) {
+
+		stale, err := staleIn(ctx, o, path)
+		if err != nil {
+			c.gaps = append(c.gaps, Unreadable(o, err))
+			return nil
+		}
+		if !slices.Contains(stale, path) {
 			return nil
 		}
 	}
 	return nil
 }
 
-// staleIn is [stalePaths] for a path in b.
+// staleIn is [stalePaths] for a path in b. It returns no paths if b lacks path, or has never saved it.
 func staleIn(ctx context.Context, b Backup, path string) ([]string, error) {
 	p, err := partIn(ctx, b, path)
+	if errors.Is(err, snapshot.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
+		return nil, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -129,15 +147,7 @@ func (c *chooser) noteInheritedStale(ctx context.Context, p Part, last Backup) {
 		return
 	}
 
-	lastPart, err := partIn(ctx, last, p.Path)
-	if errors.Is(err, snapshot.ErrNoPath) || errors.Is(err, report.ErrNeverSaved) {
-		return
-	}
-	if err != nil {
-		c.gaps = append(c.gaps, Unreadable(last, err))
-		return
-	}
-	paths, err := stalePaths(ctx, lastPart)
+	paths, err := staleIn(ctx, last, p.Path)
 	if err != nil {
 		c.gaps = append(c.gaps, Unreadable(last, err))
 		return
