@@ -266,6 +266,8 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h damaged", "B /h f@1", "A /h f@1!"}},
 		{name: "gap/kept file differs, and a backup after that version lacks it", path: "/h", want: "/h=4",
 			backups: []string{"A /h f@1", "B /h f@0", "A /h g@1", "A /h f@1!"}},
+		{name: "gap/kept file is left out now, so a damaged old backup does not matter", path: "/h", want: "/h=3",
+			backups: []string{"A /h damaged", "B /h f.tmp@0", "A /h f.tmp@1!"}},
 		{name: "gap/unread file is saved elsewhere", path: "/h", want: "/h=2 !newer 1",
 			backups: []string{"A /h f@1 g@1", "B /h f@? g@2"}},
 		{name: "gap/next machine lacks an unread file", path: "/h", want: "/h=3 !newer 1",

@@ -265,7 +265,8 @@ func (c *chooser) noteAhead(
 	for path, version := range theirs.files {
 		own, has := ours.files[path]
 		newer := has && version.modified.Sub(own.modified) > coarseTime
-		if has && !newer && !own.resembles(version) && before != nil {
+		differs := has && !own.resembles(version)
+		if differs && !newer && before != nil && c.expectsFile(p, path, version.size) {
 			old, had := before()[path]
 			newer = had && own.resembles(old)
 		}
