@@ -27,6 +27,7 @@ func TestStateFolderWithoutKey(t *testing.T) {
 	p.env = []string{`EDITOR=sed -i -e '/^state_dir/d' -e '1istate_dir = "` + p.path("typo") + `"'`}
 	p.lacksTick("state_dir", "config", "edit")
 	p.lacksTick("state_dir", "config", "test")
+	p.says("If state_dir is wrong, correct it", exitNoBackups, "status")
 
 	// A machine that is not set up can still test its notifications.
 	p.lacksTick("tests the notifications itself", "config", "test")

@@ -103,7 +103,7 @@ func keyGaps(u *config.User) []report.Gap {
 	return []report.Gap{{
 		Kind: "no key",
 		Text: human.Sentence(fmt.Sprintf("the service cannot use these settings: %v", err)),
-		Hint: "Correct state_dir: coffer config edit\nIf this machine is not set up yet: coffer setup",
+		Hint: noKeyHint,
 	}}
 }
 
