@@ -11,12 +11,23 @@ import (
 	"coffer/machine"
 )
 
+// reportHeader returns the first line of each bug report.
+func reportHeader() string {
+	return fmt.Sprintf("coffer %s, %s/%s", coffer.Build(), runtime.GOOS, runtime.GOARCH)
+}
+
+// unopenedReport is the bug report of a machine that cannot be opened. Of err, it contains only the exit status.
+func unopenedReport(err error) string {
+	code, _ := explain(err)
+	return fmt.Sprintf("%s\nsettings and key: cannot be read, exit status %d\n", reportHeader(), code)
+}
+
 // bugReport describes this machine with numbers and fixed words. It contains no secrets, names, paths or errors.
 func (s *status) bugReport(m *machine.Machine) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 
-	line("coffer %s, %s/%s", coffer.Build(), runtime.GOOS, runtime.GOARCH)
+	line("%s", reportHeader())
 	for _, way := range m.Ring.Profile().Ways() {
 		line("key: %s", way.Kind)
 	}

@@ -3,6 +3,7 @@ package main
 import (
 	"net"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -37,6 +38,20 @@ func TestBugReport(t *testing.T) {
 		t.Error(reports)
 	}
 	p.says("has no JSON", exitUsage, "status", "--report", "--json")
+}
+
+// People report bugs when coffer does not work at all, too.
+func TestBugReportWithMistakeInSettings(t *testing.T) {
+	p := ready(t)
+	p.check(os.WriteFile(p.open().File, []byte("canary = 1\n"), 0o600))
+
+	// Output returns only the standard output, which is the report.
+	report, err := p.command("status", "--report").Output()
+	want := regexp.MustCompile(`^coffer .*\nsettings and key: cannot be read, exit status 78\n$`)
+	if err == nil || !want.Match(report) {
+		t.Errorf("got %q and the error %v", report, err)
+	}
+	p.says("canary: unknown key", exitConfig, "status", "--report")
 }
 
 func TestBugReportOfHangingService(t *testing.T) {

@@ -26,12 +26,21 @@ func (a *app) statusCommand() *cobra.Command {
 		Use:   "status",
 		Short: "Show whether everything is backed up, and what needs attention",
 		Long:  "Exit status 1 means that something needs attention. An unplugged disk does not count.",
-		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			if report && a.json {
 				return refuseJSON("--report")
 			}
-			return a.status(ctx, m, full || report, report)
-		}),
+
+			m, err := a.open()
+			if err != nil && report {
+				// The error may contain paths, so it is not a part of the report.
+				fmt.Fprint(a.out, unopenedReport(err))
+			}
+			if err != nil {
+				return err
+			}
+			return a.status(cmd.Context(), m, full || report, report)
+		},
 	}
 	cmd.Flags().BoolVar(&full, "full", false, "also check the targets, the vault and this machine")
 	cmd.Flags().BoolVar(&report, "report", false, "print a text for a bug report, without names, paths and secrets")
