@@ -4,6 +4,7 @@ package apps
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -51,5 +52,12 @@ func TestMySQL(t *testing.T) {
 	}
 	if got := m.Sh("mysql -u root -N -e 'select count(*) from shop.t'"); strings.TrimSpace(got) != "2" {
 		t.Errorf("%q rows are back, want 2", got)
+	}
+
+	// A server that refuses the login keeps its name, and the error comes from its own client.
+	m.Sh(`mysql -u root -e "alter user root@localhost identified by 'horse'"`)
+	servers = Find(t.Context(), func(dir string) bool { return sameFile(dir, m.Path("db")) })
+	if len(servers) != 1 || servers[0].Name != "MySQL" || !strings.Contains(fmt.Sprint(servers[0].Err), "Access denied") {
+		t.Errorf("with a password, found %+v", servers)
 	}
 }

@@ -131,8 +131,9 @@ func Find(ctx context.Context, want func(dir string) bool) (all []Server) {
 
 	processes, _ := filepath.Glob("/proc/[0-9]*")
 	for _, process := range processes {
-		name, _ := os.ReadFile(process + "/comm")
-		if !slices.Contains([]string{"postgres\n", "postmaster\n", "mariadbd\n", "mysqld\n"}, string(name)) {
+		comm, _ := os.ReadFile(process + "/comm")
+		name := strings.TrimSuffix(string(comm), "\n")
+		if !slices.Contains([]string{"postgres", "postmaster", "mariadbd", "mysqld"}, name) {
 			continue
 		}
 
@@ -152,7 +153,7 @@ func Find(ctx context.Context, want func(dir string) bool) (all []Server) {
 		candidates = slices.DeleteFunc(candidates, func(s Server) bool {
 			return !sameFile(s.Dir, process+"/cwd") || !want(s.Dir)
 		})
-		if s := reach(ctx, process, candidates); s.Kind != nil {
+		if s := reach(ctx, process, name, candidates); s.Kind != nil {
 			all = append(all, s)
 		}
 	}
@@ -172,12 +173,12 @@ func mountedAt(containers []Container, dir string) (all []Server) {
 	return all
 }
 
-// reach returns the first candidate through which a running server answers. process is the server's folder in /proc.
-// Each candidate is tried with each kind of server. The answer must name the right folder, because the dump of another
-// server must never replace these files.
+// reach returns the first candidate through which a running server answers. process is the server's folder in /proc,
+// and name is the name of that process. Each candidate is tried with each kind of server. The answer must name the
+// right folder, because the dump of another server must never replace these files.
 //
 // If none answers, reach returns the first one tried, with Err. Kind is nil if no candidate has the files of a server.
-func reach(ctx context.Context, process string, candidates []Server) (first Server) {
+func reach(ctx context.Context, process, name string, candidates []Server) (first Server) {
 	for _, s := range candidates {
 		for _, s.Kind = range kinds {
 			owner, pidLines, ok := s.inspectDir()
@@ -201,7 +202,10 @@ func reach(ctx context.Context, process string, candidates []Server) (first Serv
 			} else if s.Err == nil {
 				s.Err = errors.New("another server answers in its place")
 			}
-			if first.Kind == nil {
+
+			// MariaDB and MySQL have the same mark. Without an answer, only the name of the process tells them apart.
+			mistaken := name == "mysqld" && first.Kind != nil && first.Name == "MariaDB"
+			if first.Kind == nil || mistaken {
 				first = s
 			}
 		}
