@@ -214,7 +214,10 @@ func (h *History) planLost(
 		o.Path = folder
 	}
 
-	files, older, failed := dest.missing(slices.Concat(found.Lost, found.Along), l.Garbled)
+	files, systemGaps := h.withoutSystem(slices.Concat(found.Lost, found.Along), dest, o)
+	done.Gaps = append(done.Gaps, systemGaps...)
+
+	files, older, failed := dest.missing(files, l.Garbled)
 	files, packed := dest.withoutPackedRefs(files, l.present.Time)
 	files, linked := dest.withoutLinked(files)
 	files = append(files, dest.unfinishedDirs(slices.Concat(found.Lost, found.Along, found.Awaited))...)

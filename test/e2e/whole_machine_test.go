@@ -1,0 +1,138 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"coffer/test/need"
+	"coffer/test/testuser"
+)
+
+// passwd returns the list of users of a machine on which anna has the ID uid.
+func passwd(uid string) string {
+	return "root:x:0:0::/root:/bin/sh\nanna:x:" + uid + ":0::/home/anna:/bin/sh\n"
+}
+
+// newServer returns a machine with a root folder of its own, and the given disk at /mnt. Its system consists of a few
+// files, in which the user anna has the ID uid.
+func newServer(t *testing.T, disk, uid string) *testuser.Machine {
+	t.Helper()
+	need.Mounts(t)
+
+	m := testuser.New(t)
+	m.Write("etc/passwd", passwd(uid))
+	m.Write("etc/fstab", "disks of "+uid)
+	m.Write("var/lib/dpkg/status", "packages of "+uid)
+	m.Sh("mkdir -p mnt proc root tmp usr/bin; ln -s usr/bin bin; cp " + testuser.Program(t, "coffer") + " bin/")
+
+	m.Env = []string{"HOME=/root", "PATH=/usr/sbin:/usr/bin:/bin"}
+	m.Enter = []string{"unshare", "--mount", "bash", "-euc",
+		`mount -t proc proc proc; mount --bind "$0" mnt; exec chroot . "$@"`, disk}
+	return m
+}
+
+// recoverServer backs up the folders of old, and recovers them on a new server. It returns this server, and the ID of
+// the backup that the last hint names. spared are the folders that the recovery must name as not restored.
+func recoverServer(t *testing.T, old *testuser.Machine, disk, folders, spared string) (*testuser.Machine, string) {
+	t.Helper()
+	flags := []string{"--yes", "--target", "/mnt", "--paper-key", "/mnt/key"}
+	setup := append([]string{"setup"}, flags...)
+	for folder := range strings.FieldsSeq(folders) {
+		setup = append(setup, "--folder", folder)
+	}
+	old.Must("coffer", setup...)
+	old.Must("coffer", "backup")
+
+	next := newServer(t, disk, "1700")
+	_, said, status := next.Run("coffer", append([]string{"recover"}, flags...)...)
+	hints := regexp.MustCompile(`coffer restore PATH --at (\w+)`).FindAllStringSubmatch(said, -1)
+	if status != 3 || len(hints) == 0 || !strings.Contains(said, "files in "+spared+" are not restored") {
+		t.Fatalf("recover ends with status %d:\n%s", status, said)
+	}
+	return next, hints[len(hints)-1][1]
+}
+
+// A new server must still start after the recovery, and its users must own their files.
+func TestNewMachineKeepsItsSystem(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ name, folders, spared string }{
+		{"whole machine", "/ /var/www", "/etc, /usr and /var"},
+		{"whole machine and etc", "/ /etc /var/www", "/etc, /usr and /var"},
+		{"some folders", "/etc /home /var/www", "/etc"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			disk := t.TempDir()
+			old := newServer(t, disk, "1600")
+			old.Write("etc/shop.conf", "port 80")
+			old.Write("home/anna/etc/letter", "dear")
+			old.Write("var/www/index.html", "welcome")
+			must(t, os.Chown(old.Path("home/anna"), 1600, 0))
+
+			next, id := recoverServer(t, old, disk, c.folders, c.spared)
+
+			// The hint still works when the new system has a backup of its own.
+			next.Write("etc/shop.conf", "as installed")
+			next.Must("coffer", "backup")
+			next.Must("coffer", "restore", "/etc/shop.conf", "--at", id)
+
+			// A later restore does not replace the system either, but the user can look at the old one.
+			next.Shows(3, "files in /etc are not restored", "coffer", "restore", "/etc", "--at", id)
+			next.Must("coffer", "restore", "/etc", "--at", id, "--to", "/tmp")
+
+			for name, want := range map[string]string{
+				"etc/passwd":           passwd("1700"),
+				"etc/fstab":            "disks of 1700",
+				"var/lib/dpkg/status":  "packages of 1700",
+				"etc/shop.conf":        "port 80",
+				"home/anna/etc/letter": "dear",
+				"var/www/index.html":   "welcome",
+				"tmp/etc/fstab":        "disks of 1600",
+			} {
+				if got := next.Read(name); got != want {
+					t.Errorf("/%s contains %q, want %q", name, got, want)
+				}
+			}
+			if owner := testuser.New(t).Must("stat", "-c", "%u", next.Path("home/anna")); owner != "1700\n" {
+				t.Errorf("the home of anna belongs to %s", owner)
+			}
+
+			// A machine may restore its own system.
+			next.Write("etc/fstab", "typo")
+			next.Must("coffer", "restore", "/etc")
+			if got := next.Read("etc/fstab"); got != "disks of 1700" {
+				t.Errorf("after a restore of its own backup, /etc/fstab contains %q", got)
+			}
+		})
+	}
+}
+
+// The first backup of a new server misses the old system, and advises "restore --lost".
+func TestLostFilesOfOldSystem(t *testing.T) {
+	t.Parallel()
+	disk := t.TempDir()
+	old := newServer(t, disk, "1600")
+	old.Write("etc/crypttab", "a disk that is gone")
+	for i := range 300 {
+		old.Write(fmt.Sprintf("var/www/%d.html", i), "welcome")
+	}
+
+	next, _ := recoverServer(t, old, disk, "/", "/etc, /usr and /var")
+	next.Shows(3, "coffer restore --lost", "coffer", "backup")
+	next.Shows(3, "files in /etc and /var are not restored", "coffer", "restore", "--lost")
+	next.Must("coffer", "restore", "--lost", "/var/www")
+	if got := next.Read("var/www/299.html"); got != "welcome" {
+		t.Errorf("the last page contains %q", got)
+	}
+	if _, err := os.Lstat(next.Path("etc/crypttab")); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("/etc/crypttab must be missing: %v", err)
+	}
+
+	next.Must("coffer", "backup", "--accept")
+	next.Must("coffer", "backup")
+}
