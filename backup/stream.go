@@ -18,7 +18,7 @@ import (
 )
 
 // ShrunkError means that a stream has less than a tenth of its last size. On a new machine, the limit for the first
-// stream is nine tenths. AllowUnmounted in [BackupOptions] accepts it.
+// stream is 99 %. AllowUnmounted in [BackupOptions] accepts it.
 type ShrunkError struct {
 	Last *snapshot.Snapshot
 	Size int64
@@ -100,14 +100,14 @@ func (r *Repo) stream(
 
 // leastSizeAfter returns the size in bytes below which the stream that follows last has shrunk too much.
 func (r *Repo) leastSizeAfter(last *snapshot.Snapshot) int64 {
-	tenth := last.Stats.Bytes / 10
+	size := last.Stats.Bytes
 	if r.Made(last) {
-		return tenth
+		return size / 10
 	}
 
 	// The database server of a new machine is empty at first. Its dump may be almost as large as that of a small
-	// database, because it contains the server's own tables.
-	return 9 * tenth
+	// database, because it contains the server's own tables. These change a little by themselves.
+	return size - size/100
 }
 
 // storeStream stores body as the only file of a directory, and returns the directory.

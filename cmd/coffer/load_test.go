@@ -47,7 +47,7 @@ func TestLoadWithYesRefusesOldDump(t *testing.T) {
 // The dump of a small database is not much larger than that of the empty server on the new machine.
 func TestEmptyServerOfNewMachineKeepsDump(t *testing.T) {
 	empty := strings.Repeat("system table\n", 100)
-	shop := empty + strings.Repeat("order\n", 50)
+	shop := empty + strings.Repeat("order\n", 5)
 	p := withFiles(t)
 	p.write("data", shop)
 	p.run(exitOK, "add", "--as", p.path("db.sql"), "--", "sh", "-c", fakeServer)
