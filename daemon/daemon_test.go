@@ -437,6 +437,26 @@ func TestDisk(t *testing.T) {
 	})
 }
 
+// A write to a pulled disk may fail before the service learns that the disk is gone.
+func TestDiskReturnsAfterFailure(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, start time.Time) {
+		b := begin(t, state, func(b bench, c *setup) { bothTargets(b, c); c.targets = c.targets[1:] }, testFolder("docs"))
+		b.usb.set(func() { b.usb.fault = errors.New("transport endpoint is not connected") })
+		b.disks.plug(usbDisk)
+		time.Sleep(10 * time.Second)
+		b.disks.plug()
+		time.Sleep(10 * time.Second)
+		if runs := b.usb.runs(); len(runs) != 1 {
+			t.Fatalf("%d attempts before the disk returns, want 1", len(runs))
+		}
+
+		b.usb.set(func() { b.usb.fault = nil })
+		b.disks.plug(usbDisk)
+		time.Sleep(10 * time.Second)
+		wantHeadline(t, b, "ok", "Everything is backed up, ")
+	})
+}
+
 // TestSecondEntry: nobody waits for the first backup with a new key, but its disk is not safe to remove.
 func TestSecondEntry(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, _ time.Time) {

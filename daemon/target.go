@@ -189,6 +189,11 @@ func (t *target) resumeBackups() {
 	t.suspectDataLoss()
 	t.checkPrograms()
 	t.catchUp(0)
+
+	// A backup may have failed just before the service noticed that the disk was pulled.
+	for _, j := range t.jobs() {
+		j.retry()
+	}
 }
 
 // suspectDataLoss makes the next backup look for data that the target has lost while it was away or failing.
