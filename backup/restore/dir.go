@@ -349,7 +349,7 @@ func (r *restorer) makeSpecial(d *outDir, e *tree.Entry) {
 		named := *e
 		named.Name = name
 		if err := d.Make(&named); err != nil {
-			return fmt.Errorf("making it: %w", err)
+			return fmt.Errorf("making this link or special file, which contains no data: %w", err)
 		}
 		if err := d.Apply(name, e); err != nil {
 			r.reportNotApplied(path, e, err)

@@ -197,12 +197,21 @@ func (r *restorer) destination(given string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
+	// No shell expands this answer. A folder with the name "~" would invite a fatal "rm -r ~".
+	if typed == "~" || strings.HasPrefix(filepath.ToSlash(typed), "~/") {
+		typed = filepath.Join(home, typed[1:])
+	}
 	return filepath.Abs(cmp.Or(typed, usual))
 }
 
 // restoreFolder writes one backup below to. It returns the number of files that it could not write.
 func (r *restorer) restoreFolder(ctx context.Context, s savedFolder, to string) (failed int, err error) {
-	say("%s on %s, saved %s: %s, %s", s.Source, s.machine, human.When(s.Time, time.Now()),
+	name := s.Source
+	if name == "~" {
+		name = "The home folder"
+	}
+	say("%s on %s, saved %s: %s, %s", name, s.machine, human.When(s.Time, time.Now()),
 		human.Count(s.Stats.Files, "file"), human.Size(s.Stats.Bytes))
 
 	result, err := s.repo.Restore(ctx, s.Snapshot, restore.Options{
@@ -215,7 +224,8 @@ func (r *restorer) restoreFolder(ctx context.Context, s savedFolder, to string) 
 		return 0, err
 	}
 
-	sayFailed(result)
+	say("  Restored to %s", s.below(to))
+	sayExceptions(result)
 	for _, renamed := range result.Renamed {
 		dir, name := path.Split(renamed.Path)
 		say(`! "%s" in %s is now called %s, because the disk does not allow its name.`,
@@ -229,10 +239,14 @@ func (s savedFolder) below(dir string) string {
 	return filepath.Join(dir, osfs.FitPath(s.machine), osfs.FitPath(s.TopDir()))
 }
 
-// sayFailed names the files that a restore could not write.
-func sayFailed(result report.Report) {
+// sayExceptions names the files that a restore could not write, and says where it has moved files that were in the way.
+func sayExceptions(result report.Report) {
 	for _, f := range result.Failed {
 		say("✗ %s: %s", filepath.FromSlash(f.Path), f.Err)
+	}
+	if n := len(result.Replaced); n > 0 {
+		say("! %s here differed from the backup, and moved to %s.",
+			human.Count(n, "file"), filepath.FromSlash(result.KeptIn))
 	}
 }
 
@@ -248,7 +262,7 @@ func restoreLost(ctx context.Context, all []lostFiles, to string) (failed int, e
 			if err != nil {
 				return failed, fmt.Errorf("restoring the lost files of %s: %w", l.of.Source, err)
 			}
-			sayFailed(result)
+			sayExceptions(result)
 			failed += len(result.Failed)
 		}
 		say("! %s\n  Their last good versions are in %s.", l.text, dir)
@@ -277,7 +291,7 @@ func restoreNewer(ctx context.Context, all contents, to string) error {
 		if err != nil {
 			return fmt.Errorf("restoring the newer files of %s: %w", s.Source, err)
 		}
-		sayFailed(result)
+		sayExceptions(result)
 		say("  The newer files of %s are in %s.", s.Source, dir)
 	}
 	return nil

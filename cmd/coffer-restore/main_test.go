@@ -221,6 +221,33 @@ func newRepository(t *testing.T, disk string) (*backup.Repo, seal.Key) {
 	return repo, key
 }
 
+// An heir types a folder with "~", adds a line to a letter, and runs the program again.
+func TestSecondRun(t *testing.T) {
+	disk, files := t.TempDir(), t.TempDir()
+	repo, key := newRepository(t, disk)
+	testuser.Shell(t, files, "echo dear >letter")
+	if _, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: files, Path: files, Host: "vm"}); err != nil {
+		t.Fatal(err)
+	}
+
+	m := testuser.New(t)
+	m.Write("key", keyring.PaperText(key))
+	run := func() string {
+		out, _, _ := m.Pipe("~/My copy\n", "coffer-restore", "-from", disk, "-paper-key", m.Path("key"))
+		return out
+	}
+	restored := filepath.Join("My copy", "vm", files)
+	if out := run(); !strings.Contains(out, "Restored to "+m.Path(restored)+"\n") {
+		t.Fatalf("the first run prints\n%s", out)
+	}
+
+	m.Append(filepath.Join(restored, "letter"), "my answer")
+	want := "! 1 file here differed from the backup, and moved to " + m.Path(restored, "Replaced")
+	if out := run(); !strings.Contains(out, want) {
+		t.Errorf("want %q in\n%s", want, out)
+	}
+}
+
 // The outer folder has a newer version of a file than the inner one. A third folder has no backup.
 func TestNestedFolders(t *testing.T) {
 	must := func(err error) {
