@@ -105,8 +105,8 @@ func (h HeirPage) drawSteps(p heirWriter) {
 	p.text("There is no hurry, but do it within a year, because disks age. "+
 		"Until then, keep %s’s phone, its contract and the computers. Many accounts send a code to the phone.", h.Owner)
 	p.step(1, "Call one of the two people above. One is enough. Meet, and bring both sheets.")
-	p.step(2, "Fetch the disk. %s wrote: “%s”", h.Owner, h.Place)
-	p.step(3, "Plug it into any computer: Windows, Mac or Linux. A phone or tablet is not enough.")
+	p.step(2, "Fetch the disk together. %s wrote: “%s”", h.Owner, h.Place)
+	p.step(3, "Plug it into any computer: Windows, Mac or Linux, but no phone or tablet. Turn off Wi-Fi.")
 	p.emphasis("If the computer offers to format, erase or repair the disk, or to use it for Time Machine, press Cancel.")
 	p.step(4, "Open the disk%s. Double-click the file “Open the photos”. A page appears, and guides you. "+
 		"If not, open “READ ME”. You cannot break anything, and someone you trust may help you.", folder)
