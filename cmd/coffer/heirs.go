@@ -194,7 +194,7 @@ func (a *app) heirsMake(ctx context.Context, m *machine.Machine, output string) 
 	}
 
 	ready := "The sheets are ready. Give each person one sheet, and destroy any earlier ones.\n" +
-		`  Try it once: plug the disk into another computer, and double-click "Open the photos" there.`
+		`  Try it once: plug the disk into another computer, and follow the steps on a sheet.`
 	if letter != "" {
 		ready += "\n  Your family needs more than photos. Answer the questions in " + config.FolderName(letter)
 	}
@@ -308,7 +308,8 @@ func (a *app) giveSheets(
 		files = append(files, ask.Paper{Name: fmt.Sprint("Sheet ", p), PDF: pdf})
 	}
 	if words := page.Handwritten(); len(words) > 0 {
-		a.note("! The sheets have empty lines for these words. Write them by hand: %s", strings.Join(words, " "))
+		a.note("! coffer cannot print these words, so the sheets have gaps. Write them by hand: %s",
+			strings.Join(words, " "))
 	}
 	if output != "" {
 		return a.writeSheets(m, output, files)

@@ -86,7 +86,7 @@ func (a *app) addPing(ctx context.Context, m *machine.Machine, args []string, fi
 		return err
 	}
 	if len(args) == 0 && len(folders) > 1 {
-		return hint(usagef("for which folder?"), "coffer notify ping FOLDER")
+		return hint(usagef("for which folder?"), "coffer notify ping FOLDER\nTo list the folders: coffer status")
 	}
 
 	// The named folder comes before the folders inside it.

@@ -21,6 +21,7 @@ import (
 	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/apps"
 	"coffer/machine/checkup"
 	"coffer/machine/setup"
 	"coffer/seal"
@@ -64,7 +65,7 @@ AWS_SECRET_ACCESS_KEY.`,
 			if err := a.setup(cmd.Context(), &f); err != nil {
 				return err
 			}
-			a.printText("  To see the status: coffer status")
+			a.printText("  To see the status: %scoffer status", apps.Sudo())
 			return nil
 		},
 	}

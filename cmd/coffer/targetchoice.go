@@ -334,5 +334,5 @@ func (a *app) prepareNewTarget(ctx context.Context, t *machine.Target, need int6
 		a.note("! The restore programs are not on %q: %v", t.Name, err)
 		return
 	}
-	a.done("With the key, %q restores your files on any computer: see \"READ ME.txt\" there.", t.Name)
+	a.done("With the key, %q restores your files on any computer: see \"READ ME.txt\" with the backups.", t.Name)
 }
