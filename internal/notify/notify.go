@@ -100,11 +100,15 @@ func message(u *config.User, n Notice) Message {
 		if !u.Notify.Details {
 			p = Problem{Kind: p.Kind, Since: p.Since, Text: p.General, General: p.General, Minor: p.Minor}
 		}
-		line := "- " + p.Text + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
-		if p.Hint != "" && n.Change != Solved {
+		line := p.Text + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
+		switch {
+		case n.Change == Solved:
+			// A phone may show the text without its title.
+			line = "no longer true: " + line
+		case p.Hint != "":
 			line += "\n  what helps: " + p.Hint
 		}
-		lines = append(lines, line)
+		lines = append(lines, "- "+line)
 		m.Problems = append(m.Problems, p)
 	}
 	if n.Change != Solved && len(n.Problems) > 0 {

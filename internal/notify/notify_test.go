@@ -133,7 +133,8 @@ func TestWebhook(t *testing.T) {
 		t.Errorf("no details in %s", r.body)
 	}
 	n.Tell(t.Context(), user(c), Notice{Change: Solved, Problems: notice.Problems})
-	if r = receive(t, got); !strings.Contains(string(r.body), `"event":"solved"`) || strings.Contains(string(r.body), "what helps") {
+	if r = receive(t, got); !strings.Contains(string(r.body), `"event":"solved"`) || strings.Contains(string(r.body), "what helps") ||
+		!strings.Contains(string(r.body), "- no longer true: ") {
 		t.Errorf("got %s", r.body)
 	}
 }
