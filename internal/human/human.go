@@ -2,6 +2,7 @@
 package human
 
 import (
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -108,7 +109,13 @@ func MissingFolder(target, path string) string {
 }
 
 // ShellPath escapes a path so that it can be pasted into a shell, which still expands a "~" at its beginning.
+// Under sudo, it writes root's home folder in full, because the user's shell would expand "~" to her own.
 func ShellPath(path string) string {
+	inHome := path == "~" || strings.HasPrefix(path, "~/")
+	if inHome && os.Getenv("SUDO_USER") != "" && os.Getenv("HOME") == "/root" {
+		path = "/root" + path[1:]
+	}
+
 	var b strings.Builder
 	for i, r := range path {
 		// A shell drops a newline that follows a backslash.

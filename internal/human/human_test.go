@@ -62,8 +62,11 @@ func TestShellWord(t *testing.T) {
 }
 
 func TestShellPath(t *testing.T) {
-	const want = `~/a\ b$'\n'c`
-	if got := ShellPath("~/a b\nc"); got != want {
-		t.Errorf("got %s, want %s", got, want)
+	t.Setenv("HOME", "/root")
+	for sudoUser, want := range map[string]string{"": `~/a\ b$'\n'c`, "anna": `/root/a\ b$'\n'c`} {
+		t.Setenv("SUDO_USER", sudoUser)
+		if got := ShellPath("~/a b\nc"); got != want {
+			t.Errorf("got %s, want %s", got, want)
+		}
 	}
 }
