@@ -20,7 +20,8 @@ func (a *app) skipCommand() *cobra.Command {
 		Use:   "skip [PATTERN]...",
 		Short: "Leave files out, or show which files are left out and which are largest",
 		Long: `Skip leaves out files that match a PATTERN, as in .gitignore: "*.iso" anywhere, "/scratch"
-at the top of a folder, "node_modules/" for folders. Existing backups keep these files.
+at the top of a folder, "node_modules/" for folders. A full path works, too.
+Existing backups keep these files.
 Snapper's .snapshots, read-only btrfs snapshots and the folder .zfs are always left out.
 
 Without a PATTERN, it shows what is left out.`,
@@ -101,9 +102,17 @@ func addPattern(added map[string][]string, folders []config.Folder, pattern stri
 			"coffer skip "+human.ShellWord(`\`+pattern))
 	}
 
+	// A full path must not match at the top of other folders, too.
+	isFullPathIn := func(f config.Folder) bool { return strings.HasPrefix(strings.TrimPrefix(pattern, "!"), f.Path+"/") }
+	isFullPath := slices.ContainsFunc(folders, isFullPathIn)
+
 	var useless error
 	used := false
 	for _, f := range folders {
+		if isFullPath && !isFullPathIn(f) && f.Path != "/" {
+			continue
+		}
+
 		all := ignore.Check(f.Path, append(slices.Clone(f.Exclude), pattern))
 		n := slices.IndexFunc(all, func(p ignore.IneffectivePattern) bool { return p.Pattern == pattern })
 		if n < 0 {
