@@ -27,6 +27,8 @@ func (a *app) friendsCommand() *cobra.Command {
 	show := a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
 		return a.showFriends(ctx, m, withTable)
 	})
+
+	var address string
 	cmd := &cobra.Command{
 		Use:   "friends",
 		Short: "Show or change who protects your password",
@@ -34,8 +36,17 @@ func (a *app) friendsCommand() *cobra.Command {
 else belongs to them. Without your card, nobody can guess your password. A thief of your card
 has ten tries, or a few more if he keeps the servers apart for hours. If one of three friends
 helps him, he has twenty. If two do, he has no limit.`,
-		RunE: show,
+		RunE: a.on(func(ctx context.Context, m *machine.Machine, _ []string) error {
+			if address != "" {
+				if err := m.VaultClient().SetPublicAddress(ctx, address); err != nil {
+					return err
+				}
+				a.printText("New lines and cards name %s. To print your card again: coffer key print", address)
+			}
+			return a.showFriends(ctx, m, withTable)
+		}),
 	}
+	cmd.Flags().StringVar(&address, "address", "", "change the public `ADDRESS` of your server in new lines and cards")
 
 	var f passwordFlags
 	join := &cobra.Command{
@@ -351,6 +362,7 @@ func (a *app) invite(ctx context.Context, m *machine.Machine, name string) error
 		}
 		a.note("First, forward TCP port %s in your router to your server. Tailscale or IPv6 also works.",
 			protocol.DefaultPort)
+		a.note("You can change the next answer later: coffer friends --address ADDRESS")
 		return a.ask(ctx, "How do friends reach your server? A name, or your router's public address: ")
 	})
 	if err != nil {

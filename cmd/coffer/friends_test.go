@@ -101,6 +101,28 @@ func (f *family) candidate(line string) *member {
 	return m
 }
 
+// Anna mistypes the public address of her server. Her card still works at home, and she can correct the address.
+func TestPublicAddress(t *testing.T) {
+	f := newFamily(t)
+	anna := f.founder()
+	home := anna.sees().Friends[0].Address
+
+	for _, address := range []string{"anna.exmaple.invalid", "anna.example.invalid"} {
+		anna.coffer(exitOK, "friends", "--address", address)
+		f.says(anna.invites("Ben"), address+" ")
+
+		// Two addresses of one server are not two friends.
+		if screen := anna.pipe(exitFailed, "", "status"); strings.Contains(screen, "too few of your friends") {
+			t.Error(screen)
+		}
+		f.says(anna.coffer(exitOK, "password", "--card"), " "+address+","+home+" ")
+	}
+
+	guest := f.person()
+	guest.joins(exitOK, strings.Replace(anna.invites("Cleo"), "anna.example.invalid", home, 1))
+	f.says(guest.pipe(exitFailed, "", "friends", "--address", "cleo.example.invalid"), "Only friends whose servers")
+}
+
 // A thief reads Anna's first line for Ben, and uses it with a server. He gets no vote, because he has another code.
 // After each mistake with a code, coffer says what to do.
 func TestConfirmFriend(t *testing.T) {

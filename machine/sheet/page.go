@@ -76,7 +76,13 @@ func CardPage(card client.Card, known []client.CardServer, targets []config.Targ
 	p := Page{ID: digest(string(card.Code)), Targets: printedTargets(targets)}
 	for address := range strings.SplitSeq(card.Address, ",") {
 		s := Server{Address: address}
-		if i := slices.IndexFunc(known, func(k client.CardServer) bool { return k.Address == address }); i >= 0 {
+
+		// The card of a single server may also have its address at home.
+		i := slices.IndexFunc(known, func(k client.CardServer) bool { return k.Address == address })
+		if len(known) == 1 && known[0].Reached == address {
+			i = 0
+		}
+		if i >= 0 {
 			s.ID = hex.EncodeToString(known[i].ID[:])
 			s.Owner = known[i].Owner
 		}
