@@ -39,7 +39,7 @@ func printStatus(dir string) error {
 		fmt.Println("!", problem)
 		return errAttention
 	}
-	conclude("%s's server works, and keeps %s. Friends: %s.",
+	conclude("%s's server works, and counts the tries for %s. Friends: %s.",
 		status.Owner, human.Count(status.Accounts, "password"), strings.Join(status.Friends, ", "))
 	return nil
 }

@@ -283,11 +283,12 @@ func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 			f.Warn("vault", call, "the other servers cannot reach %s", whose)
 		case friend.Unconnected:
 			f.Warn("vault", call, "%s is not connected to the others, so it allows only one try an hour", whose)
-		case p != nil && !friend.Key && p.Working >= p.Needed && p.Needed == r.Threshold && p.Renewal == nil:
-			// The server lacks its part of the key, although the password works and no problem with its renewal is
-			// known.
-			f.Warn("vault", "This is normal for a new server: coffer renews your password within a day. "+
-				"If the warning stays:\n"+call, "%s says that it has no part of your password", whose)
+		case p != nil && !friend.Key && f.mayBeAway(r) && p.Needed == r.Threshold && p.Renewal == nil:
+			// The server lacks its part of the key, although the password is not lost and no problem with its renewal
+			// is known.
+			const normal = "This is normal if the server is new, or was off. coffer renews your password within a day.\n" +
+				"To do it now: coffer password --renew\nIf the warning stays: "
+			f.Warn("vault", normal+call, "%s says that it has no part of your password", whose)
 		}
 	}
 }

@@ -216,7 +216,7 @@ func TestFamily(t *testing.T) {
 	anna.confirms("Cleo", cleo, "coffer password --card")
 	allSee("Anna, Ben and Cleo", anna, ben, cleo)
 	for _, h := range []*home{anna, ben, cleo} {
-		h.pi.Shows(0, "server works, and keeps 3 passwords", "coffer-vault", "status")
+		h.pi.Shows(0, "server works, and counts the tries for 3 passwords", "coffer-vault", "status")
 	}
 
 	chapter("Each address changes, one after the other")
