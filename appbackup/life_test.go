@@ -194,7 +194,7 @@ func TestPowerCutDuringRestore(t *testing.T) {
 		wantCode(t, err, ErrDenied)
 	}
 
-	testuser.Shell(t, dir, "umount disk; mount -o loop image disk")
+	restorePower(t, dir)
 	p.config.Drive = drive
 	p.restart()
 	must(t, p.Restore(t.Context(), RestoreOptions{}))
@@ -216,10 +216,17 @@ func TestPowerCutAfterTurnOff(t *testing.T) {
 
 	must(t, p.TurnOff(t.Context()))
 	cutPower(t, disk, flushNothing)
-	testuser.Shell(t, dir, "umount disk; mount -o loop image disk")
+	restorePower(t, dir)
 	if state := p.status().State; state != Off {
 		t.Errorf("the state is %q", state)
 	}
+}
+
+// restorePower mounts the disk in dir again. It mounts a copy, because the mount namespace of another test may keep the
+// stopped file system alive. For the same image, mount would return that file system.
+func restorePower(t *testing.T, dir string) {
+	t.Helper()
+	testuser.Shell(t, dir, "umount disk; cp image copy; mount -o loop copy disk")
 }
 
 // The values of flush in cutPower.
