@@ -146,6 +146,7 @@ func TestUpStatusDown(t *testing.T) {
 	pi.prints(0, "✓ Anna's server works, and counts the tries for 1 password. Friends: Anna.\nThe keys are on this disk.", "status")
 	pi.prints(2, "! unknown flag: --nonsense\n  see: coffer-vault up --help", "up", "--nonsense")
 	pi.prints(0, `! This is the only server for 1 password. Without it, a lost computer needs its paper key.
+  A computer that has joined another vault since does not need this server.
 Destroy all keys on this server? Type yes: ✓ This machine is not a server any more. Its keys are destroyed.`, "down")
 	pi.prints(1, "! there is no server in …", "down")
 	pi.start()

@@ -413,7 +413,8 @@ func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string
 		return hint(err, "Ask for "+name+"'s code again. If it is the same, your lines were mixed up.\n"+
 			"Then invite both again.")
 	case errors.Is(err, client.ErrFriendCode):
-		return hint(err, checkup.InviteAgain(before, name))
+		return hint(err, `Is it the code that "coffer friends" shows on `+name+"'s computer? If not, try again. Otherwise:\n"+
+			checkup.InviteAgain(before, name))
 	case err != nil:
 		return err
 	}
@@ -422,7 +423,7 @@ func (a *app) confirmFriend(ctx context.Context, m *machine.Machine, name string
 	after, found := checkup.Vault(ctx, m, 0)
 	if after != nil && after.Password != nil && len(after.Friends) > len(before.Friends) {
 		a.printText("○ The cards on paper lack the new servers. Print yours again, and tell your friends: " +
-			"coffer password --card")
+			"coffer key print")
 	}
 	if err := a.printVaultReport(after, found, withoutTable); err != nil {
 		return err

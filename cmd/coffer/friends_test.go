@@ -152,6 +152,7 @@ func TestConfirmFriend(t *testing.T) {
 	f.says(anna.confirms(exitWrongKey, "Ben", cleosCode), "✗ This is the code of … your line for Cleo.")
 	f.says(anna.confirms(exitWrongKey, "Ben", anyCode), `
 		✗ This code does not fit. If you typed it correctly, somebody else has used your line.
+		Is it the code that "coffer friends" shows on Ben's computer? If not, try again. Otherwise:
 		Remove Ben, and invite Ben again:
 		coffer friends remove Ben
 		coffer friends invite Ben`)
@@ -161,7 +162,7 @@ func TestConfirmFriend(t *testing.T) {
 
 	f.says(anna.coffer(exitOK, "friends", "remove", "Ben"), "✓ Ben is removed.")
 	bensCode := f.candidate(anna.invites("Ben")).sees().Code
-	f.says(anna.confirms(exitOK, "Ben", bensCode), "Print yours again…coffer password --card")
+	f.says(anna.confirms(exitOK, "Ben", bensCode), "Print yours again…coffer key print")
 	if n := len(anna.sees().Friends); n != 3 {
 		t.Errorf("the vault has %d friends", n)
 	}

@@ -213,7 +213,7 @@ func TestFamily(t *testing.T) {
 	anna.confirms("Ben", ben, `a second friend. Invite one with "coffer friends invite NAME"`)
 	cleo.setUp(lastLine(anna.types("friends invite Cleo")), "✓ Hello Cleo.")
 	cleo.types("friends join", askLine, cleo.newServer(), "○ Your server is ready.")
-	anna.confirms("Cleo", cleo, "coffer password --card")
+	anna.confirms("Cleo", cleo, "coffer key print")
 	allSee("Anna, Ben and Cleo", anna, ben, cleo)
 	for _, h := range []*home{anna, ben, cleo} {
 		h.pi.Shows(0, "server works, and counts the tries for 3 passwords", "coffer-vault", "status")
