@@ -420,7 +420,7 @@ func (a *app) chooseWayIn(
 	if asks && !byPassword {
 		invited := ask.Choice{
 			Value: "invited",
-			Name:  "I have an invitation from a friend or my server, and want a password",
+			Name:  "I have an invitation from a friend, or from my own server",
 			Rare:  true,
 		}
 		chosen, err := a.giveKeyPage(ctx, settings, key, invited)
