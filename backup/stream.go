@@ -28,7 +28,12 @@ func (e *ShrunkError) Error() string {
 	before := human.Size(e.Last.Stats.Bytes)
 	now := human.Size(e.Size)
 	when := human.When(e.Last.Time, time.Now())
-	return fmt.Sprintf("%s shrank from %s to %s, so its version of %s stays", e.Last.Source, before, now, when)
+
+	change := fmt.Sprintf("from %s to %s", before, now)
+	if before == now {
+		change = "by " + human.Size(e.Last.Stats.Bytes-e.Size)
+	}
+	return fmt.Sprintf("%s shrank %s, so its version of %s stays", e.Last.Source, change, when)
 }
 
 // BackupStream saves the content of body as a snapshot with one file. The name of the file is the last

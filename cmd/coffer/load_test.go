@@ -55,6 +55,7 @@ func TestEmptyServerOfNewMachineKeepsDump(t *testing.T) {
 
 	next, _ := p.successor(exitOK)
 	next.write("data", empty)
+	next.says("shrank by 30 B", exitFailed, "backup")
 	next.says("If the server is new or has lost its data: coffer load", exitFailed, "backup")
 	next.says("has loaded", exitOK, "load", next.path("db.sql"), "--yes")
 	received, err := os.ReadFile(next.path("received"))
