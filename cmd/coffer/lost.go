@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/machine"
@@ -51,7 +52,8 @@ func (a *app) restoreLost(ctx context.Context, m *machine.Machine, paths []strin
 	incomplete := a.printRecovered(r, o)
 
 	// Only files that are back in this machine's own folders can close a loss.
-	if o.To == "" && m.Visit == nil && f.from.Host == "" {
+	lacksSystem := slices.ContainsFunc(r.Gaps, func(g report.Gap) bool { return g.Kind == history.SystemGap })
+	if o.To == "" && m.Visit == nil && f.from.Host == "" && !lacksSystem {
 		a.closeLosses(ctx, m, r.Sources)
 	}
 	return cmp.Or(a.answer(restoreResult{outcome: outcomeOf(r.Gaps), Lost: &r}), incomplete)

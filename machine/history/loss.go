@@ -298,7 +298,7 @@ func (h *History) recordRestored(parts []Part, o RestoreOptions, done Restored) 
 		return
 	}
 	for _, p := range parts {
-		if filepath.Clean(p.Path) == h.Top(p.Backup) && !p.Backup.Incomplete && len(p.spared) == 0 {
+		if filepath.Clean(p.Path) == h.Top(p.Backup) && !p.Backup.Incomplete && !p.sparesSystem {
 			p.Repo().MarkReconciled(p.Backup)
 		}
 	}

@@ -234,7 +234,7 @@ func (h *History) planLost(
 	}
 
 	// After ransomware, or on a new machine, the user may also want the earlier versions of files that look intact.
-	if found.Edited > 0 && (l.Garbled || l.Absent) && dest.inside == "/" {
+	if found.Edited > 0 && (l.Garbled || l.Absent) && dest.inside == "/" && len(systemGaps) == 0 {
 		good := found.LastGood.Snapshot
 		done.Others = append(done.Others,
 			Others{Files: found.Edited, Since: good.Time, Command: h.command(o, folder, good)})

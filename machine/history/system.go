@@ -5,14 +5,20 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"coffer/backup/choose"
 	"coffer/backup/loss"
 	"coffer/backup/report"
+	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/internal/human"
 )
+
+// SystemGap is the kind of the gap that names the system folders which a restore has left out.
+const SystemGap = "system"
 
 // systemFolders contain the operating system: those of the Filesystem Hierarchy Standard first, then those of NixOS,
 // Snap and macOS. Their files belong to one installation. With the old /etc/fstab, a new machine does not start. With
@@ -22,37 +28,64 @@ var systemFolders = []string{
 	"/nix", "/snap", "/Library", "/System", "/private",
 }
 
+// innerHomes are the home folders of FreeBSD and of Fedora Atomic. They are in system folders, but no part of them.
+var innerHomes = []string{"/usr/home", "/var/home", "/var/roothome"}
+
+// systemFolderOf returns the system folder that is or contains path, or "".
+func systemFolderOf(path string) string {
+	contains := func(folder string) bool { return choose.Within(folder, path) }
+	i := slices.IndexFunc(systemFolders, contains)
+	if i < 0 || slices.ContainsFunc(innerHomes, contains) {
+		return ""
+	}
+	return systemFolders[i]
+}
+
+// coversSystem reports whether a restore of path would write a whole system folder.
+func coversSystem(path string) bool { return path == "/" || slices.Contains(systemFolders, path) }
+
 // spareSystem changes the plan of a restore in place, so that it writes no system folder of another machine. Gaps name
 // these folders. A part inside a system folder stays, because the user has named it, or has added it as a folder.
 func (h *History) spareSystem(ctx context.Context, plan Plan) Plan {
+	hasLoss := slices.ContainsFunc(plan.Gaps, func(g report.Gap) bool { return g.Kind == loss.GapKind })
 	safe := Plan{Gaps: plan.Gaps}
 	for _, p := range plan.Parts {
-		var spared []string
-		switch {
-		case p.Repo().Made(p.Backup):
+		if !coversSystem(p.Path) || p.Repo().Made(p.Backup) {
 			safe.Parts = append(safe.Parts, p)
-		case slices.Contains(systemFolders, p.Path):
-			spared = []string{p.Path}
-		case p.Path == "/":
-			spared = h.systemFoldersIn(ctx, p.Backup)
-			p.spared = systemFolders
-			safe.Parts = append(safe.Parts, p)
-		default:
-			safe.Parts = append(safe.Parts, p)
+			continue
 		}
 
-		if len(spared) > 0 {
-			safe.Gaps = append(safe.Gaps, h.systemGap(spared, p.Backup))
+		if spared := h.foldersIn(ctx, p, systemFolders); len(spared) > 0 {
+			gap := h.systemGap(spared, p.Backup)
+			if hasLoss {
+				gap.Hint += "\nThis backup is from after the loss. So afterwards, run: coffer restore --lost PATH"
+			}
+			safe.Gaps = append(safe.Gaps, gap)
+		}
+
+		p.sparesSystem = true
+		p.wanted = h.foldersIn(ctx, p, innerHomes)
+		for _, inner := range plan.Parts {
+			if choose.Within(p.Path, inner.Path) && !coversSystem(inner.Path) {
+				p.wanted = append(p.wanted, inner.Path)
+			}
+		}
+		if p.Path == "/" || len(p.wanted) > 0 {
+			safe.Parts = append(safe.Parts, p)
 		}
 	}
 	return safe
 }
 
-// systemFoldersIn returns the system folders that s may have. It leaves out links such as /bin, which lead to /usr.
-func (h *History) systemFoldersIn(ctx context.Context, s *snapshot.Snapshot) []string {
+// foldersIn returns those of folders that p may contain. It leaves out links such as /bin, which lead to /usr.
+func (h *History) foldersIn(ctx context.Context, p Part, folders []string) []string {
 	var found []string
-	for _, folder := range systemFolders {
-		v, err := h.versionIn(ctx, s, folder)
+	for _, folder := range folders {
+		if !choose.Within(p.Path, folder) {
+			continue
+		}
+
+		v, err := h.versionIn(ctx, p.Backup, folder)
 		isLink := err == nil && v.Entry.Type == "symlink"
 		if !isLink && !errors.Is(err, snapshot.ErrNoPath) {
 			found = append(found, folder)
@@ -61,9 +94,31 @@ func (h *History) systemFoldersIn(ctx context.Context, s *snapshot.Snapshot) []s
 	return found
 }
 
+// skipSystem changes r so that it neither writes nor moves files of the system. It still restores the directories above
+// the wanted paths. Otherwise, only root could enter them.
+func skipSystem(r *restore.Options, wanted []string) {
+	skip, spare := r.Skip, r.Spare
+	r.Skip = func(name string, dir bool) bool {
+		path := filepath.Join(r.To, name)
+		if systemFolderOf(path) == "" {
+			return skip(name, dir)
+		}
+
+		if !dir || !slices.ContainsFunc(wanted, func(inner string) bool { return choose.Within(path, inner) }) {
+			return true
+		}
+
+		// A directory must not replace a link of the new system, such as /lib.
+		info, err := os.Lstat(path)
+		return (err == nil && !info.IsDir()) || skip(name, dir)
+	}
+	r.Spare = func(name string, dir bool, size int64) bool {
+		return systemFolderOf(filepath.Join(r.To, name)) != "" || spare(name, dir, size)
+	}
+}
+
 // withoutSystem is like [History.spareSystem], for the lost files of the restore o. It returns the files to restore.
 func (h *History) withoutSystem(files []loss.File, d destination, o RestoreOptions) ([]loss.File, []report.Gap) {
-	coversSystem := func(path string) bool { return path == "/" || slices.Contains(systemFolders, path) }
 	if o.To != "" || !coversSystem(o.Path) || !coversSystem(d.dir) {
 		return files, nil
 	}
@@ -73,13 +128,13 @@ func (h *History) withoutSystem(files []loss.File, d destination, o RestoreOptio
 	spared := make(map[string]bool)
 	for _, f := range files {
 		s := f.In.Snapshot
-		i := slices.IndexFunc(systemFolders, func(folder string) bool { return choose.Within(folder, d.pathOf(f.Path)) })
-		if i < 0 || h.Repository(s).Made(s) {
+		folder := systemFolderOf(d.pathOf(f.Path))
+		if folder == "" || h.Repository(s).Made(s) {
 			rest = append(rest, f)
 			continue
 		}
 
-		spared[systemFolders[i]] = true
+		spared[folder] = true
 		if newest == nil || s.Order().After(newest.Order()) {
 			newest = s
 		}
@@ -87,14 +142,17 @@ func (h *History) withoutSystem(files []loss.File, d destination, o RestoreOptio
 	if newest == nil {
 		return rest, nil
 	}
-	return rest, []report.Gap{h.systemGap(slices.Sorted(maps.Keys(spared)), newest)}
+
+	gap := h.systemGap(slices.Sorted(maps.Keys(spared)), newest)
+	gap.Hint += "\nWhen you have all that you need: coffer backup --accept"
+	return rest, []report.Gap{gap}
 }
 
 // systemGap says that the system folders of s are not restored. Its command names s, because the service soon backs up
 // the folders of the new system under the same paths.
 func (h *History) systemGap(folders []string, s *snapshot.Snapshot) report.Gap {
 	return report.Gap{
-		Kind: "system",
+		Kind: SystemGap,
 		Text: fmt.Sprintf("The old machine's files in %s are not restored, because this machine might not start with them.",
 			human.And(folders)),
 		Hint: "Get single files or folders from there: " + h.command(RestoreOptions{}, "PATH", s) +

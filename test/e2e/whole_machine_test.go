@@ -36,12 +36,14 @@ func newServer(t *testing.T, disk, uid string) *testuser.Machine {
 	return m
 }
 
+// serverFlags answer the questions of a setup or a recovery on a machine from [newServer].
+var serverFlags = []string{"--yes", "--target", "/mnt", "--paper-key", "/mnt/key"}
+
 // recoverServer backs up the folders of old, and recovers them on a new server. It returns this server, and the ID of
 // the backup that the last hint names. spared are the folders that the recovery must name as not restored.
 func recoverServer(t *testing.T, old *testuser.Machine, disk, folders, spared string) (*testuser.Machine, string) {
 	t.Helper()
-	flags := []string{"--yes", "--target", "/mnt", "--paper-key", "/mnt/key"}
-	setup := append([]string{"setup"}, flags...)
+	setup := append([]string{"setup"}, serverFlags...)
 	for folder := range strings.FieldsSeq(folders) {
 		setup = append(setup, "--folder", folder)
 	}
@@ -49,7 +51,7 @@ func recoverServer(t *testing.T, old *testuser.Machine, disk, folders, spared st
 	old.Must("coffer", "backup")
 
 	next := newServer(t, disk, "1700")
-	_, said, status := next.Run("coffer", append([]string{"recover"}, flags...)...)
+	_, said, status := next.Run("coffer", append([]string{"recover"}, serverFlags...)...)
 	hints := regexp.MustCompile(`coffer restore PATH --at (\w+)`).FindAllStringSubmatch(said, -1)
 	if status != 3 || len(hints) == 0 || !strings.Contains(said, "files in "+spared+" are not restored") {
 		t.Fatalf("recover ends with status %d:\n%s", status, said)
@@ -109,6 +111,63 @@ func TestNewMachineKeepsItsSystem(t *testing.T) {
 				t.Errorf("after a restore of its own backup, /etc/fstab contains %q", got)
 			}
 		})
+	}
+}
+
+// Services must reach an added folder in /var, and some systems keep the home folders there.
+func TestOwnFoldersInOldSystem(t *testing.T) {
+	t.Parallel()
+	for folders, spared := range map[string]string{"/": "/etc, /usr and /var", "/var": "/var"} {
+		disk := t.TempDir()
+		old := newServer(t, disk, "1600")
+		old.Write("var/lib/shop/data/orders", "many")
+		old.Write("var/home/anna/letter", "dear")
+		must(t, os.Chown(old.Path("var/lib/shop"), 1600, 0))
+		must(t, os.Chmod(old.Path("var/lib/shop"), 0o750))
+
+		next, id := recoverServer(t, old, disk, folders+" /var/lib/shop/data", spared)
+		if got := testuser.New(t).Must("stat", "-c", "%u %a", next.Path("var/lib/shop")); got != "1700 750\n" {
+			t.Errorf("%s: /var/lib/shop has the owner and mode %s", folders, got)
+		}
+
+		// An exact restore moves no file of the new system away.
+		next.Write("var/lib/new", "installed")
+		next.Shows(3, "are not restored", "coffer", "restore", folders, "--at", id, "--exact")
+
+		for name, want := range map[string]string{
+			"var/lib/shop/data/orders": "many",
+			"var/home/anna/letter":     "dear",
+			"var/lib/dpkg/status":      "packages of 1700",
+			"var/lib/new":              "installed",
+		} {
+			if got := next.Read(name); got != want {
+				t.Errorf("%s: /%s contains %q, want %q", folders, name, got, want)
+			}
+		}
+	}
+}
+
+// The last backup of the old server is from after a loss. The hints lead to all files nevertheless.
+func TestLossInOldSystem(t *testing.T) {
+	t.Parallel()
+	disk := t.TempDir()
+	old := newServer(t, disk, "1600")
+	for i := range 300 {
+		old.Write(fmt.Sprintf("var/www/%d.jpg", i), fmt.Sprint("photo ", i))
+	}
+	old.Must("coffer", append([]string{"setup", "--folder", "/"}, serverFlags...)...)
+	old.Must("coffer", "backup")
+	testuser.Shell(t, old.Home, "rm var/www/???.jpg var/www/??.jpg")
+	if _, said, status := old.Run("coffer", "backup"); status != 3 {
+		t.Fatalf("the backup ends with %d: %s", status, said)
+	}
+
+	next := newServer(t, disk, "1700")
+	next.Shows(3, "afterwards, run: coffer restore --lost PATH", "coffer", append([]string{"recover"}, serverFlags...)...)
+	next.Run("coffer", "backup") // as the service does
+	next.Must("coffer", "restore", "--lost", "/var/www")
+	if pages, err := os.ReadDir(next.Path("var/www")); len(pages) != 300 {
+		t.Errorf("%d photos are back, want 300: %v", len(pages), err)
 	}
 }
 

@@ -79,6 +79,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 	b := restoredView{Folder: all[0].Up().Then(time.Time{}), Item: all[0].Name()}
 	failed := 0
 	noUndo := ""
+	refused := false // the last item is a system folder of another machine
 	for i, v := range all {
 		o.Path = v.absolute()
 		o.At = v.At
@@ -99,7 +100,8 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 		failed += len(got.Failed)
 		noUndo = cmp.Or(noUndo, got.NoUndo)
 		b.Gaps = append(b.Gaps, got.Gaps...)
-		b.Undo = b.Undo || (err == nil && !got.Unchanged())
+		b.Undo = b.Undo || (err == nil && !got.Unchanged() && !got.Time.IsZero())
+		refused = err == nil && got.Time.IsZero()
 	}
 	b.Gaps = report.Distinct(b.Gaps)
 
@@ -112,6 +114,8 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 		b.Text = human.Count(failed, "file") + " could not be restored"
 	case len(b.Gaps) > 0 && many:
 		b.Text = human.Count(len(all), "item") + " are restored, but files may be missing or old"
+	case refused:
+		b.Text = what + " not restored"
 	case len(b.Gaps) > 0:
 		b.Text = fmt.Sprintf("%s as it was %s, but files may be missing or old", what, when)
 	case many && o.To != "":
