@@ -74,6 +74,9 @@ type Options struct {
 	// Merge lets existing directories keep their attributes.
 	Merge bool
 
+	// MergeDir is like Merge for the directories below To that it selects, by their path in the snapshot. It may be nil.
+	MergeDir func(path string) bool
+
 	// Aside lists names of existing files that move to Replaced, by the path of their directory in the snapshot. Like
 	// the paths that Skip gets, these have no leading slash.
 	Aside map[string][]string
@@ -494,7 +497,8 @@ func (r *restorer) planEntry(ctx context.Context, d *outDir, e *tree.Entry, rel 
 
 	switch e.Type {
 	case tree.Dir:
-		sub := r.makeDir(d, e, rel, r.options.Merge)
+		keepAttributes := r.options.Merge || (r.options.MergeDir != nil && r.options.MergeDir(rel))
+		sub := r.makeDir(d, e, rel, keepAttributes)
 		if sub == nil {
 			return nil
 		}

@@ -20,12 +20,13 @@ import (
 // SystemGap is the kind of the gap that names the system folders which a restore has left out.
 const SystemGap = "system"
 
-// systemFolders contain the operating system: those of the Filesystem Hierarchy Standard first, then those of NixOS,
-// Snap and macOS. Their files belong to one installation. With the old /etc/fstab, a new machine does not start. With
-// the old /etc/passwd, its files have the wrong owners. See docs/decisions/0223-a-new-machine-keeps-its-system.md.
+// systemFolders contain the operating system: those of the Filesystem Hierarchy Standard first, then Debian's links to
+// its kernels, and the folders of NixOS, Snap and macOS. Their files belong to one installation. With the old
+// /etc/fstab, a new machine does not start. With the old /etc/passwd, its files have the wrong owners. See
+// docs/decisions/0223-a-new-machine-keeps-its-system.md.
 var systemFolders = []string{
 	"/bin", "/boot", "/efi", "/etc", "/lib", "/lib32", "/lib64", "/libx32", "/sbin", "/usr", "/var",
-	"/nix", "/snap", "/Library", "/System", "/private",
+	"/initrd.img", "/initrd.img.old", "/vmlinuz", "/vmlinuz.old", "/nix", "/snap", "/Library", "/System", "/private",
 }
 
 // innerHomes are the home folders of FreeBSD and of Fedora Atomic. They are in system folders, but no part of them.
@@ -77,7 +78,7 @@ func (h *History) spareSystem(ctx context.Context, plan Plan) Plan {
 	return safe
 }
 
-// foldersIn returns those of folders that p may contain. It leaves out links such as /bin, which lead to /usr.
+// foldersIn returns those of folders that p may contain. It leaves out links below p, such as /bin to /usr/bin.
 func (h *History) foldersIn(ctx context.Context, p Part, folders []string) []string {
 	var found []string
 	for _, folder := range folders {
@@ -86,7 +87,7 @@ func (h *History) foldersIn(ctx context.Context, p Part, folders []string) []str
 		}
 
 		v, err := h.versionIn(ctx, p.Backup, folder)
-		isLink := err == nil && v.Entry.Type == "symlink"
+		isLink := err == nil && v.Entry.Type == "symlink" && folder != p.Path
 		if !isLink && !errors.Is(err, snapshot.ErrNoPath) {
 			found = append(found, folder)
 		}
@@ -94,26 +95,28 @@ func (h *History) foldersIn(ctx context.Context, p Part, folders []string) []str
 	return found
 }
 
-// skipSystem changes r so that it neither writes nor moves files of the system. It still restores the directories above
-// the wanted paths. Otherwise, only root could enter them.
+// skipSystem changes r so that it changes nothing that the system has. It only adds the missing directories and links
+// above the wanted paths. Otherwise, only root could reach these paths.
 func skipSystem(r *restore.Options, wanted []string) {
+	isSystem := func(name string) bool { return systemFolderOf(filepath.Join(r.To, name)) != "" }
 	skip, spare := r.Skip, r.Spare
+
+	r.MergeDir = isSystem
+	r.Spare = func(name string, dir bool, size int64) bool { return isSystem(name) || spare(name, dir, size) }
 	r.Skip = func(name string, dir bool) bool {
-		path := filepath.Join(r.To, name)
-		if systemFolderOf(path) == "" {
+		if !isSystem(name) {
 			return skip(name, dir)
 		}
 
-		if !dir || !slices.ContainsFunc(wanted, func(inner string) bool { return choose.Within(path, inner) }) {
+		path := filepath.Join(r.To, name)
+		if !slices.ContainsFunc(wanted, func(inner string) bool { return choose.Within(path, inner) }) {
 			return true
 		}
 
-		// A directory must not replace a link of the new system, such as /lib.
+		// The restore may pass through a directory of the new system, but must not replace a link such as /lib.
 		info, err := os.Lstat(path)
-		return (err == nil && !info.IsDir()) || skip(name, dir)
-	}
-	r.Spare = func(name string, dir bool, size int64) bool {
-		return systemFolderOf(filepath.Join(r.To, name)) != "" || spare(name, dir, size)
+		wouldReplace := err == nil && (!dir || !info.IsDir())
+		return wouldReplace || skip(name, dir)
 	}
 }
 

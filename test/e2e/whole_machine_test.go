@@ -28,7 +28,8 @@ func newServer(t *testing.T, disk, uid string) *testuser.Machine {
 	m.Write("etc/passwd", passwd(uid))
 	m.Write("etc/fstab", "disks of "+uid)
 	m.Write("var/lib/dpkg/status", "packages of "+uid)
-	m.Sh("mkdir -p mnt proc root tmp usr/bin; ln -s usr/bin bin; cp " + testuser.Program(t, "coffer") + " bin/")
+	m.Sh("mkdir -p mnt proc root tmp usr/bin; ln -s usr/bin bin; ln -s boot/" + uid + " vmlinuz")
+	m.Sh("cp " + testuser.Program(t, "coffer") + " bin/")
 
 	m.Env = []string{"HOME=/root", "PATH=/usr/sbin:/usr/bin:/bin"}
 	m.Enter = []string{"unshare", "--mount", "bash", "-euc",
@@ -86,6 +87,9 @@ func TestNewMachineKeepsItsSystem(t *testing.T) {
 			// A later restore does not replace the system either, but the user can look at the old one.
 			next.Shows(3, "files in /etc are not restored", "coffer", "restore", "/etc", "--at", id)
 			next.Must("coffer", "restore", "/etc", "--at", id, "--to", "/tmp")
+			if next.Succeeds("coffer", "restore", "/bin", "--at", id) {
+				t.Error("the restore of the old link /bin has a tick")
+			}
 
 			for name, want := range map[string]string{
 				"etc/passwd":           passwd("1700"),
@@ -124,10 +128,17 @@ func TestOwnFoldersInOldSystem(t *testing.T) {
 		old.Write("var/home/anna/letter", "dear")
 		must(t, os.Chown(old.Path("var/lib/shop"), 1600, 0))
 		must(t, os.Chmod(old.Path("var/lib/shop"), 0o750))
+		must(t, os.Chown(old.Path("var/lib"), 1600, 0))
+		old.Write("var/home/anna/public/index.html", "welcome")
+		must(t, os.Symlink("home/anna", old.Path("var/www")))
 
-		next, id := recoverServer(t, old, disk, folders+" /var/lib/shop/data", spared)
-		if got := testuser.New(t).Must("stat", "-c", "%u %a", next.Path("var/lib/shop")); got != "1700 750\n" {
-			t.Errorf("%s: /var/lib/shop has the owner and mode %s", folders, got)
+		next, id := recoverServer(t, old, disk, folders+" /var/lib/shop/data /var/www/public", spared)
+
+		// The missing directory and link come back. Those of the new system stay as they are.
+		got := testuser.New(t, "ROOT="+next.Home).Sh(`cd "$ROOT"
+			stat -c '%u %a' var/lib/shop; stat -c %u var/lib; readlink var/www vmlinuz`)
+		if want := "1700 750\n0\nhome/anna\nboot/1700\n"; got != want {
+			t.Errorf("%s: got %q, want %q", folders, got, want)
 		}
 
 		// An exact restore moves no file of the new system away.
