@@ -86,6 +86,7 @@ type fileState struct {
 // storedSnapshot is a snapshot that has arrived at a disk.
 type storedSnapshot struct {
 	disk, repository, id string
+	host                 string // the host name at that time
 	at                   time.Time
 }
 
@@ -116,9 +117,11 @@ func (s *simulation) locked(use func()) {
 	use()
 }
 
+const firstHost = "laptop"
+
 // Hostname is the same for all machines, which is the harder case for coffer. Only the verb rename changes it.
 func (s *simulation) Hostname() (name string) {
-	s.locked(func() { name = cmp.Or(s.host, "laptop") })
+	s.locked(func() { name = cmp.Or(s.host, firstHost) })
 	return name
 }
 
@@ -365,7 +368,9 @@ func (s simulatedBackend) Put(ctx context.Context, name string, body io.Reader, 
 	defer s.sim.mu.Unlock()
 	s.sim.storedAt[path.Join(s.disk, name)] = info.ModTime
 	if repository, id, ok := strings.Cut(name, "/snapshots/"); ok {
-		s.sim.snapshots = append(s.sim.snapshots, storedSnapshot{disk: s.disk, repository: repository, id: id, at: info.ModTime})
+		host := cmp.Or(s.sim.host, firstHost)
+		stored := storedSnapshot{disk: s.disk, repository: repository, id: id, host: host, at: info.ModTime}
+		s.sim.snapshots = append(s.sim.snapshots, stored)
 	}
 
 	pulled := s.sim.pullAt > 0 && s.sim.writes >= s.sim.pullAt

@@ -364,7 +364,8 @@ func (w *world) mustStay(b *madeBackup) bool {
 	// Each unreported snapshot may be a later backup of the same folder.
 	var later []time.Time
 	for _, other := range w.backups[slices.Index(w.backups, b)+1:] {
-		if other.disk == b.disk && other.repository == b.repository && other.folder == b.folder && other.maker == b.maker {
+		samePlace := other.disk == b.disk && other.repository == b.repository
+		if samePlace && other.folder == b.folder && other.maker == b.maker && other.host == b.host {
 			later = append(later, other.at)
 		}
 	}
