@@ -341,6 +341,40 @@ func TestChoose(t *testing.T) {
 	}
 }
 
+// TestRoundedTimes restores a file to a file system with coarser times, whose backup is then offline.
+func TestRoundedTimes(t *testing.T) {
+	at := func(d time.Duration) time.Time { return day(0).Add(d) }
+	original := at(3_123_456_789)
+
+	tests := []struct {
+		name  string
+		later time.Time
+		size  int64
+		want  string
+	}{
+		{name: "same", later: original, want: "/h=1"},
+		{name: "NTFS", later: at(3_123_456_700), want: "/h=1"},
+		{name: "exFAT", later: at(3_120_000_000), want: "/h=1"},
+		{name: "FAT", later: at(2 * time.Second), want: "/h=1"},
+		{name: "another size", later: at(3_123_456_700), size: 1, want: "/h=1 !newer 2"},
+		{name: "edited at once", later: at(3_123_456_800), want: "/h=1 !newer 2"},
+		{name: "replaced by an older file", later: at(3_123_456_600), want: "/h=1 !newer 2"},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			backups := parse(t, []string{"A /h", "B /h offline"})
+			put := func(b Backup, e snapshot.Entry) { b.Repo.(*repository).files[b.Snapshot]["/f"] = e }
+			put(backups[0], snapshot.Entry{Type: "file", ModTime: original})
+			put(backups[1], snapshot.Entry{Type: "file", ModTime: test.later, Size: test.size})
+
+			got := describe(Choose(t.Context(), backups, Request{Path: filepath.FromSlash("/h")}))
+			if got != test.want {
+				t.Errorf("got %q, want %q", got, test.want)
+			}
+		})
+	}
+}
+
 func TestYields(t *testing.T) {
 	backups := parse(t, []string{"A /h/a/in f@1", "A /h +/h/a/in f@1"})
 	plan, err := Choose(t.Context(), backups, Request{Path: filepath.FromSlash("/h")})

@@ -239,6 +239,17 @@ func (b Backup) offlineSuffix() string {
 // coarseTime is how far a file system may round the time of a change down. FAT has the coarsest times.
 const coarseTime = 2 * time.Second
 
+// resolutions are the steps in which file systems store a time. NTFS has 100 ns, and exFAT has 10 ms.
+var resolutions = []time.Duration{
+	time.Nanosecond, 100 * time.Nanosecond, time.Microsecond, 10 * time.Millisecond, time.Second, coarseTime,
+}
+
+// isCopiedTime reports whether a file with the time original may show the time copied after a restore to another file
+// system. An edit gives a file a later time, so rounding down hides none.
+func isCopiedTime(original, copied time.Time) bool {
+	return slices.ContainsFunc(resolutions, func(step time.Duration) bool { return original.Truncate(step).Equal(copied) })
+}
+
 // countNewer counts the files of p that a later backup has in another version, or that only this backup has.
 func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, err error) {
 	recent, err := recentFiles(ctx, p, b)
@@ -250,7 +261,7 @@ func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, 
 	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e snapshot.Entry) error {
 		path := filepath.Join(p.Backup.Top, name)
 		later, ok := recent[path]
-		if ok && e.Type == "file" && !e.Missing && e.Size == later.size && e.ModTime.Equal(later.modified) {
+		if ok && e.Type == "file" && !e.Missing && e.Size == later.size && isCopiedTime(e.ModTime, later.modified) {
 			delete(recent, path)
 		}
 		return nil

@@ -182,6 +182,11 @@ func TestWindows(t *testing.T) {
 	for name := range names {
 		linux.Write(filepath.Join("src", name), string(content(name)))
 	}
+
+	// Windows cuts off the last two digits of this time. If the pause leaves a checkpoint, that is no newer version.
+	recent := time.Now().Add(time.Hour).Truncate(time.Second).Add(123456789)
+	must(t, os.Chtimes(linux.Path("src", "README"), recent, recent))
+
 	linux.SetUp(disk)
 	outside := t.TempDir() // Windows has no such path
 	must(t, os.WriteFile(filepath.Join(outside, "aux"), []byte("outside"), 0o600))
