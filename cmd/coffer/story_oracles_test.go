@@ -150,6 +150,11 @@ func (w *world) explainsLoss() bool {
 
 // hasDeleted reports whether a file that the user once had is missing at a later moment.
 func (w *world) hasDeleted() bool {
+	// The moments lack the busy log.
+	if !w.logDeleted.IsZero() {
+		return true
+	}
+
 	for i, later := range w.moments[1:] {
 		for path := range w.moments[i].files {
 			if later.files[path] == "" {
