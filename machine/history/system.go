@@ -95,8 +95,8 @@ func (h *History) foldersIn(ctx context.Context, p Part, folders []string) []str
 	return found
 }
 
-// skipSystem changes r so that it changes nothing that the system has. It only adds the missing directories and links
-// above the wanted paths. Otherwise, only root could reach these paths.
+// skipSystem changes r so that it changes nothing that the system has. It only adds the missing directories above the
+// wanted paths. Otherwise, only root could reach these paths. It adds no link, because that might lead nowhere.
 func skipSystem(r *restore.Options, wanted []string) {
 	isSystem := func(name string) bool { return systemFolderOf(filepath.Join(r.To, name)) != "" }
 	skip, spare := r.Skip, r.Spare
@@ -109,13 +109,13 @@ func skipSystem(r *restore.Options, wanted []string) {
 		}
 
 		path := filepath.Join(r.To, name)
-		if !slices.ContainsFunc(wanted, func(inner string) bool { return choose.Within(path, inner) }) {
+		if !dir || !slices.ContainsFunc(wanted, func(inner string) bool { return choose.Within(path, inner) }) {
 			return true
 		}
 
 		// The restore may pass through a directory of the new system, but must not replace a link such as /lib.
 		info, err := os.Lstat(path)
-		wouldReplace := err == nil && (!dir || !info.IsDir())
+		wouldReplace := err == nil && !info.IsDir()
 		return wouldReplace || skip(name, dir)
 	}
 }

@@ -129,15 +129,15 @@ func TestOwnFoldersInOldSystem(t *testing.T) {
 		must(t, os.Chown(old.Path("var/lib/shop"), 1600, 0))
 		must(t, os.Chmod(old.Path("var/lib/shop"), 0o750))
 		must(t, os.Chown(old.Path("var/lib"), 1600, 0))
-		old.Write("var/home/anna/public/index.html", "welcome")
-		must(t, os.Symlink("home/anna", old.Path("var/www")))
+		old.Write("var/lib/www/public/index.html", "welcome")
+		must(t, os.Symlink("lib/www", old.Path("var/www")))
 
 		next, id := recoverServer(t, old, disk, folders+" /var/lib/shop/data /var/www/public", spared)
 
-		// The missing directory and link come back. Those of the new system stay as they are.
+		// The missing directory comes back. Directories and links of the new system stay as they are.
 		got := testuser.New(t, "ROOT="+next.Home).Sh(`cd "$ROOT"
-			stat -c '%u %a' var/lib/shop; stat -c %u var/lib; readlink var/www vmlinuz`)
-		if want := "1700 750\n0\nhome/anna\nboot/1700\n"; got != want {
+			stat -c '%u %a' var/lib/shop; stat -c %u var/lib; readlink vmlinuz`)
+		if want := "1700 750\n0\nboot/1700\n"; got != want {
 			t.Errorf("%s: got %q, want %q", folders, got, want)
 		}
 
@@ -146,10 +146,11 @@ func TestOwnFoldersInOldSystem(t *testing.T) {
 		next.Shows(3, "are not restored", "coffer", "restore", folders, "--at", id, "--exact")
 
 		for name, want := range map[string]string{
-			"var/lib/shop/data/orders": "many",
-			"var/home/anna/letter":     "dear",
-			"var/lib/dpkg/status":      "packages of 1700",
-			"var/lib/new":              "installed",
+			"var/lib/shop/data/orders":  "many",
+			"var/www/public/index.html": "welcome",
+			"var/home/anna/letter":      "dear",
+			"var/lib/dpkg/status":       "packages of 1700",
+			"var/lib/new":               "installed",
 		} {
 			if got := next.Read(name); got != want {
 				t.Errorf("%s: /%s contains %q, want %q", folders, name, got, want)
