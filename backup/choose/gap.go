@@ -244,9 +244,9 @@ var resolutions = []time.Duration{
 	time.Nanosecond, 100 * time.Nanosecond, time.Microsecond, 10 * time.Millisecond, time.Second, coarseTime,
 }
 
-// isCopiedTime reports whether a file with the time original may show the time copied after a restore to another file
+// IsCopiedTime reports whether a file with the time original may show the time copied after a restore to another file
 // system. An edit gives a file a later time, so rounding down hides none.
-func isCopiedTime(original, copied time.Time) bool {
+func IsCopiedTime(original, copied time.Time) bool {
 	return slices.ContainsFunc(resolutions, func(step time.Duration) bool { return original.Truncate(step).Equal(copied) })
 }
 
@@ -261,7 +261,7 @@ func (c *chooser) countNewer(ctx context.Context, p Part, b Backup) (files int, 
 	err = p.Backup.Repo.Walk(ctx, p.Backup.Snapshot, p.Name, func(name string, e snapshot.Entry) error {
 		path := filepath.Join(p.Backup.Top, name)
 		later, ok := recent[path]
-		if ok && e.Type == "file" && !e.Missing && e.Size == later.size && isCopiedTime(e.ModTime, later.modified) {
+		if ok && e.Type == "file" && !e.Missing && e.Size == later.size && IsCopiedTime(e.ModTime, later.modified) {
 			delete(recent, path)
 		}
 		return nil

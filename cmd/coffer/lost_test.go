@@ -319,6 +319,30 @@ func TestLostFileIsNewerOnOfflineDisk(t *testing.T) {
 	}
 }
 
+// A lost photo comes back on a file system with coarser times. That is no newer version.
+func TestLostFileHasRoundedTimeOnOfflineDisk(t *testing.T) {
+	p := withPhotos(t)
+	p.addSecond()
+	taken := time.Now().Add(-time.Hour).Truncate(time.Second)
+	saves := func(fraction time.Duration) {
+		p.write(photoName(0), "the same photo")
+		p.check(os.Chtimes(p.path(photoName(0)), time.Time{}, taken.Add(fraction)))
+	}
+	saves(123_456_789)
+	p.run(exitOK, "backup")
+	p.losesAlbum()
+
+	saves(123_456_700)
+	p.backsUpWithout("second")
+	p.check(os.RemoveAll(p.path("files/album")))
+	p.write("files/notes", "the last version")
+	p.backsUpWithout("target")
+
+	p.check(os.Rename(p.path("target"), p.path("drawer")))
+	p.run(exitOK, "restore", "--lost")
+	p.hasFile(photoName(0), "the same photo")
+}
+
 // restoresAllBut loses the album, and restores it while the only disk with its newest file is in the drawer. Then she
 // connects this disk, and a backup runs before she can follow the advice.
 func (p *person) restoresAllBut(newest string) {

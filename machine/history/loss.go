@@ -135,13 +135,16 @@ func (h *History) newerOffline(ctx context.Context, l lossOf, q loss.Query, foun
 	}
 	for _, f := range everywhere.Lost {
 		own, has := here[f.Path]
-		sameVersion := has && own.Mtime == f.Mtime && own.Size() == f.Size()
+		sameVersion := has && own.Size() == f.Size() && choose.IsCopiedTime(timeOf(own), timeOf(f))
 		if target := offline[f.In.Snapshot]; target != "" && !sameVersion {
 			return []report.Gap{l.newerGap(target)}
 		}
 	}
 	return nil
 }
+
+// timeOf returns the time of the last change of f.
+func timeOf(f loss.File) time.Time { return time.Unix(f.Mtime.Sec, int64(f.Mtime.Nsec)) }
 
 // newerGap says that a target which does not answer may have newer versions of lost files.
 func (l lossOf) newerGap(target string) report.Gap {
