@@ -113,7 +113,8 @@ func (w *world) requireCause(r reply, explained bool) {
 func (w *world) explainsGap(g report.Gap) bool {
 	switch g.Kind {
 	case "loss", "deleted":
-		return w.explainsLoss() || g.Kind == "deleted" && w.hasDeleted()
+		hasDeleted := w.hasDeleted() || !w.logDeleted.IsZero() // the moments lack the busy log
+		return w.explainsLoss() || g.Kind == "deleted" && hasDeleted
 	case "unfinished":
 		return w.interrupted
 	case "no backup":
@@ -150,11 +151,6 @@ func (w *world) explainsLoss() bool {
 
 // hasDeleted reports whether a file that the user once had is missing at a later moment.
 func (w *world) hasDeleted() bool {
-	// The moments lack the busy log.
-	if !w.logDeleted.IsZero() {
-		return true
-	}
-
 	for i, later := range w.moments[1:] {
 		for path := range w.moments[i].files {
 			if later.files[path] == "" {
