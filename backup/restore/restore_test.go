@@ -257,7 +257,7 @@ func TestMountedDiskLosesData(t *testing.T) {
 	f.dir = t.TempDir()
 	testuser.Shell(t, f.dir, `mkdir disk thin; mount -t tmpfs -o size=3m none thin; truncate -s 16M thin/image
 		mkfs.ext4 -q -O ^has_journal thin/image; mount -o loop thin/image disk`)
-	defer testuser.Shell(t, f.dir, "umount disk thin")
+	defer testuser.Shell(t, f.dir, "umount --lazy disk thin") // the loop device may hold its image for a moment
 	s := Snapshot{Root: &f.saved.Root, TopDir: f.dir}
 	if rep, err := Run(t.Context(), f.st, s, Options{To: f.dir}); err == nil {
 		t.Errorf("the restore reported success: %+v", rep)
