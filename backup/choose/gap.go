@@ -244,8 +244,8 @@ var resolutions = []time.Duration{
 	time.Nanosecond, 100 * time.Nanosecond, time.Microsecond, 10 * time.Millisecond, time.Second, coarseTime,
 }
 
-// IsCopiedTime reports whether a file with the time original may show the time copied after a restore to another file
-// system. An edit gives a file a later time, so rounding down hides none.
+// IsCopiedTime reports whether copied equals original, or is original rounded down by a file system. This hides no
+// edit, because an edit gives a file a later time.
 func IsCopiedTime(original, copied time.Time) bool {
 	return slices.ContainsFunc(resolutions, func(step time.Duration) bool { return original.Truncate(step).Equal(copied) })
 }
