@@ -227,6 +227,9 @@ func randomFile(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (s
 // errOriginal means that reading a file on this machine has failed. This says nothing about its backup.
 var errOriginal = errors.New("the original cannot be read")
 
+// isStorable reports whether t is in the range of each file system that is in use. The range of FAT begins in 1980.
+func isStorable(t time.Time) bool { return t.Year() > 1980 && t.Before(time.Now()) }
+
 // compare returns an error if a restored file differs from the backup, or from an original that has not changed since.
 // If reading the original fails, the error is errOriginal.
 func compare(restored, original string, e snapshot.Entry) error {
@@ -234,7 +237,10 @@ func compare(restored, original string, e snapshot.Entry) error {
 	if err != nil {
 		return err
 	}
-	if info.Size() != e.Size || !info.ModTime().Equal(e.ModTime) || uint32(info.Mode().Perm()) != e.Mode&0o777 {
+
+	// The cache may be on another file system than the original, with coarser times and a smaller range.
+	wrongTime := isStorable(e.ModTime) && !choose.IsCopiedTime(e.ModTime, info.ModTime())
+	if info.Size() != e.Size || wrongTime || uint32(info.Mode().Perm()) != e.Mode&0o777 {
 		return fmt.Errorf("restored with %d bytes of %v, mode %v; want %d of %v, %#o", info.Size(), info.ModTime(),
 			info.Mode(), e.Size, e.ModTime, e.Mode)
 	}

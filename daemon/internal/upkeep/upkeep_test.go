@@ -23,6 +23,8 @@ import (
 	"coffer/internal/errhint"
 	"coffer/machine"
 	"coffer/seal"
+	"coffer/test/need"
+	"coffer/test/testuser"
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
@@ -415,10 +417,34 @@ func TestRehearseDumpWithoutServer(t *testing.T) {
 	}
 }
 
+// With small inodes, ext4 stores only whole seconds, and no time after 2038. That is no damage of the backup.
+func TestRehearseOnCoarseFileSystem(t *testing.T) {
+	need.Disks(t)
+	need.Programs(t, "mkfs.ext4")
+	dir := t.TempDir()
+	testuser.Shell(t, dir, "mkdir disk; truncate -s 16M image; mkfs.ext4 -q -I 128 image; mount -o loop image disk")
+	t.Cleanup(func() { testuser.Shell(t, dir, "umount --lazy disk") })
+
+	h := newHome(t)
+	h.c.CacheDir = filepath.Join(dir, "disk")
+	h.write("letter", "dear")
+	h.write("photo", "from a camera with a wrong clock")
+	testuser.Shell(t, h.source, "touch -d '2020-05-01 12:00:01.5' letter; touch -d 2107-12-31 photo")
+	h.backup("laptop", time.Now())
+
+	got, err := h.run("rehearse")
+	if err != nil || !strings.Contains(got, "2 of 2 files") {
+		t.Errorf("%q, %v", got, err)
+	}
+}
+
 func TestCompareNoticesWrongMetadata(t *testing.T) {
 	h := newHome(t)
 	h.write("restored", "content")
 	restored := filepath.Join(h.source, "restored")
+	if err := os.Chtimes(restored, time.Time{}, time.Date(2020, 5, 1, 12, 0, 1, 0, time.UTC)); err != nil {
+		t.Fatal(err)
+	}
 	info, err := os.Stat(restored)
 	if err != nil {
 		t.Fatal(err)
