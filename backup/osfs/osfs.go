@@ -9,6 +9,7 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -96,9 +97,25 @@ func Missing(path string) (n int64) {
 // MakeAll creates a directory with its parents, and opens it.
 func MakeAll(path string) (*Dir, error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
-		return nil, err
+		return nil, explainBrokenLink(err)
 	}
 	return Open(path)
+}
+
+// explainBrokenLink replaces the error "file exists", which mkdir gives for a link that leads nowhere. It returns other
+// errors unchanged.
+func explainBrokenLink(mkdirErr error) error {
+	var failed *fs.PathError
+	if !errors.As(mkdirErr, &failed) || Missing(failed.Path) == 0 {
+		return mkdirErr
+	}
+
+	destination, err := os.Readlink(failed.Path)
+	if err != nil {
+		return mkdirErr
+	}
+	return fmt.Errorf("%s is a link to %s, which does not exist: mount or create it, and restore again",
+		failed.Path, destination)
 }
 
 // AppendFile opens a file for reading, and for writing at its end. If it creates the file, only this user may read it.

@@ -159,6 +159,24 @@ func TestOwnFoldersInOldSystem(t *testing.T) {
 	}
 }
 
+// An added folder is behind a link to a data disk, which the new server lacks at first.
+func TestAddedFolderBehindBrokenLink(t *testing.T) {
+	t.Parallel()
+	disk := t.TempDir()
+	old := newServer(t, disk, "1600")
+	old.Write("var/data/shop/orders", "many")
+	must(t, os.Symlink("var/data", old.Path("srv")))
+
+	next, _ := recoverServer(t, old, disk, "/ /srv/shop", "/etc, /usr and /var")
+	next.Shows(1, "/srv is a link to var/data, which does not exist", "coffer", "restore", "/srv/shop")
+
+	must(t, os.Mkdir(next.Path("var/data"), 0o755))
+	next.Must("coffer", "restore", "/srv/shop")
+	if got := next.Read("var/data/shop/orders"); got != "many" {
+		t.Errorf("the orders are %q", got)
+	}
+}
+
 // The last backup of the old server is from after a loss. The hints lead to all files nevertheless.
 func TestLossInOldSystem(t *testing.T) {
 	t.Parallel()
