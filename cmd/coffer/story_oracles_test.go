@@ -362,6 +362,13 @@ func (w *world) noteReplacedNoise(r reply) {
 	}
 }
 
+// judgeRounded compares two restores between which only the times of the files were rounded.
+func (w *world) judgeRounded(before, after reply) {
+	if hasGap(w.gaps(after), "newer") && !hasGap(w.gaps(before), "newer") {
+		w.complain("a rounded time counts as a newer version", "%s", after)
+	}
+}
+
 // judgeVisit complains if reading on the machine p has left a trace.
 func (w *world) judgeVisit(p *pc, writes int) {
 	if writes > 0 {

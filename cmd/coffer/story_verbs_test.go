@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -31,6 +32,7 @@ var verbs = map[string]func(w *world, n int){
 	"tidy":   (*world).tidy,
 	"busy":   (*world).writeNextToLog,
 	"sneak":  (*world).editWithoutTrace,
+	"round":  (*world).moveToCoarserDisk,
 
 	// A program uses the S3 endpoint.
 	"object": (*world).changeObject,
@@ -85,7 +87,7 @@ var verbs = map[string]func(w *world, n int){
 	"theft":    (*world).steal,
 
 	// The user or her heirs want files back.
-	"restore": (*world).restore,
+	"restore": func(w *world, n int) { w.restoreElsewhere(pick(n, docs, pics)) },
 	"lost":    (*world).restoreLost,
 	"at":      (*world).restoreAt,
 	"byid":    (*world).restoreByID,
@@ -312,6 +314,47 @@ func (w *world) editWithoutTrace(n int) {
 	} else {
 		w.sleep(366 * 24 * time.Hour)
 		w.judgeComplete(w.backup())
+	}
+}
+
+// moveToCoarserDisk gives all files the times that they would have on NTFS, exFAT or FAT. With the digits 3 to 5, a
+// recovery has brought them there. From 6 on, only one of two sound disks gets a backup with these times.
+func (w *world) moveToCoarserDisk(n int) {
+	resolution := pick(n, 100*time.Nanosecond, 10*time.Millisecond, 2*time.Second)
+	bothSound := w.drives[0].isSound() && w.drives[1].isSound()
+
+	switch {
+	case n >= 3 && n <= 5:
+		w.takeOver()
+		w.roundTimes(resolution)
+	case n >= 6 && bothSound:
+		w.roundTimesOnOneDisk(resolution)
+	default:
+		w.roundTimes(resolution)
+	}
+}
+
+// roundTimesOnOneDisk saves the rounded times only on the first disk, and restores while this disk is in the drawer.
+func (w *world) roundTimesOnOneDisk(resolution time.Duration) {
+	w.stopService()
+	w.backup()
+	before := w.restoreElsewhere(docs)
+
+	w.plug(w.drives[1], false)
+	w.roundTimes(resolution)
+	w.backup()
+	w.rotate(0)
+	w.judgeRounded(before, w.restoreElsewhere(docs))
+}
+
+// roundTimes rounds the modification times of the user's files down.
+func (w *world) roundTimes(resolution time.Duration) {
+	for _, path := range slices.Sorted(maps.Keys(w.observe().files)) {
+		file := filepath.Join(w.pc.home, path)
+		info, err := os.Stat(file)
+		w.must(err)
+		w.must(os.Chtimes(file, time.Time{}, info.ModTime().Truncate(resolution)))
+		w.touched(path)
 	}
 }
 
@@ -807,7 +850,7 @@ func (w *world) workWithout(share *drive) {
 
 	w.edit("docs/a")
 	w.judgeComplete(w.backup())
-	w.restore(0)
+	w.restoreElsewhere(docs)
 
 	w.startService()
 	w.edit("docs/b")
@@ -1083,12 +1126,12 @@ func (w *world) listBackups(d *drive) []history.Changed {
 	return listed
 }
 
-// restore restores a folder to another place.
-func (w *world) restore(n int) {
-	folder := pick(n, docs, pics)
+// restoreElsewhere restores a folder to another place.
+func (w *world) restoreElsewhere(folder string) reply {
 	to := w.newFolder("restored")
 	r := w.coffer("restore", "--json", "~/"+folder, "--to", to)
 	w.judgeRestore(r, to, folder)
+	return r
 }
 
 // restoreLost follows the advice of a backup that reports a loss. Afterwards, coffer must not mention it again.
