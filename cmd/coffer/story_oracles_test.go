@@ -337,9 +337,11 @@ func (w *world) noteReplaced(r reply) {
 	w.decode(r, &result)
 	for _, restored := range result.Restored {
 		for _, moved := range restored.Replaced {
-			data, err := os.ReadFile(moved.To)
-			w.must(err)
-			w.replaced[moved.From] = string(data)
+			// An exact restore also moves whole folders.
+			name := filepath.Base(moved.To)
+			for path, data := range w.readFiles(filepath.Dir(moved.To), name) {
+				w.replaced[moved.From+strings.TrimPrefix(path, name)] = data
+			}
 		}
 	}
 }
@@ -366,6 +368,13 @@ func (w *world) noteReplacedNoise(r reply) {
 func (w *world) judgeRounded(before, after reply) {
 	if hasGap(w.gaps(after), "newer") && !hasGap(w.gaps(before), "newer") {
 		w.complain("a rounded time counts as a newer version", "%s", after)
+	}
+}
+
+// judgeUndo requires that the user has exactly the files from before a restore.
+func (w *world) judgeUndo(before fileSet) {
+	if now := w.observe().files; !maps.Equal(now, before) {
+		w.complain("restore --undo leaves other files", "%.20v, not %.20v", now, before)
 	}
 }
 

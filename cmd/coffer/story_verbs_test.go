@@ -88,6 +88,7 @@ var verbs = map[string]func(w *world, n int){
 
 	// The user or her heirs want files back.
 	"restore": func(w *world, n int) { w.restoreElsewhere(pick(n, docs, pics)) },
+	"putback": (*world).restoreInPlace,
 	"lost":    (*world).restoreLost,
 	"at":      (*world).restoreAt,
 	"byid":    (*world).restoreByID,
@@ -1132,6 +1133,33 @@ func (w *world) restoreElsewhere(folder string) reply {
 	r := w.coffer("restore", "--json", "~/"+folder, "--to", to)
 	w.judgeRestore(r, to, folder)
 	return r
+}
+
+// restoreInPlace restores a folder to its old place. With the digits 6 and 7, the restore is exact. With 8 and 9, the
+// user undoes it at once.
+func (w *world) restoreInPlace(n int) {
+	if w.picsAway || w.cardAway {
+		return
+	}
+
+	w.stopService()
+	folder := pick(n, docs, pics)
+	before := w.observe().files
+	r := w.coffer("restore", "--json", "~/"+folder, fmt.Sprint("--exact=", n == 6 || n == 7))
+	w.touched(folder)
+
+	// After a restore that has changed nothing, --undo would reverse an earlier one.
+	changed := !maps.Equal(w.observe().files, before)
+	if n >= 8 && changed {
+		w.mustType("restore", "--undo")
+		w.touched(folder)
+		w.judgeUndo(before)
+		return
+	}
+
+	w.noteReplaced(r)
+	w.adopt()
+	w.judgeRestore(r, w.pc.home, folder)
 }
 
 // restoreLost follows the advice of a backup that reports a loss. Afterwards, coffer must not mention it again.

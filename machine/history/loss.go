@@ -301,7 +301,10 @@ func (h *History) recordRestored(parts []Part, o RestoreOptions, done Restored) 
 		return
 	}
 	for _, p := range parts {
-		if filepath.Clean(p.Path) == h.Top(p.Backup) && !p.Backup.Incomplete && !p.sparesSystem {
+		whole := filepath.Clean(p.Path) == h.Top(p.Backup) && !p.Backup.Incomplete && !p.sparesSystem
+
+		// A backup of this machine is later than all inherited ones, but may lack the files of a disk in a drawer.
+		if whole && p.Repo().Inherited(p.Backup) {
 			p.Repo().MarkReconciled(p.Backup)
 		}
 	}
