@@ -244,8 +244,8 @@ var resolutions = []time.Duration{
 	time.Nanosecond, 100 * time.Nanosecond, time.Microsecond, 10 * time.Millisecond, time.Second, coarseTime,
 }
 
-// IsCopiedTime reports whether copied equals original, or is original rounded down by a file system. This hides no
-// edit, because an edit gives a file a later time.
+// IsCopiedTime reports whether copied equals original, or is original rounded down by a file system. Two versions
+// from the same step of that file system look equal. docs/RESTORE.md names this limit.
 func IsCopiedTime(original, copied time.Time) bool {
 	return slices.ContainsFunc(resolutions, func(step time.Duration) bool { return original.Truncate(step).Equal(copied) })
 }
