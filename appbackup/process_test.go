@@ -275,7 +275,18 @@ func TestKilledRestores(t *testing.T) {
 
 // Each run is killed after it has sent a few packs. So the backup ends only if each run keeps a part of the video.
 func TestKilledBackupsOfLargeVideo(t *testing.T) {
-	const megabytes = 32
+	// The scan does not wait while a checkpoint is published. So on a busy machine, the first run may send the whole
+	// video, which proves nothing. A larger video gives the checkpoints more time.
+	for megabytes := 32; megabytes <= 128; megabytes *= 2 {
+		if kills := backUpVideoWithKills(t, megabytes); kills >= 2 {
+			return
+		}
+	}
+	t.Error("no video needed more than two runs")
+}
+
+// backUpVideoWithKills repeats a backup over a slow line until it ends, and restores the video on another phone.
+func backUpVideoWithKills(t *testing.T, megabytes int) (kills int) {
 	app := newAppProcess(t, fastTempDir(t), fastTempDir(t))
 	p := app.here(t)
 	p.addFile("video.mp4", randomText(megabytes<<20))
@@ -283,7 +294,6 @@ func TestKilledBackupsOfLargeVideo(t *testing.T) {
 	key := p.turnOn()
 
 	app.SlowLine = true
-	kills := 0
 	for ; ; kills++ {
 		_, killed, err := app.start(t, "Run")
 		must(t, err)
@@ -296,9 +306,6 @@ func TestKilledBackupsOfLargeVideo(t *testing.T) {
 	}
 	app.SlowLine = false
 	t.Logf("%d backups were killed, and the drive has %d MiB", kills, app.driveSize(t)>>20)
-	if kills < 2 {
-		t.Errorf("only %d backups were killed", kills)
-	}
 
 	next := newAppProcess(t, fastTempDir(t), app.Drive).here(t)
 	must(t, next.UnlockWithKey(t.Context(), key))
@@ -306,6 +313,7 @@ func TestKilledBackupsOfLargeVideo(t *testing.T) {
 	if !maps.Equal(next.files(), p.files()) {
 		t.Error("the video differs")
 	}
+	return kills
 }
 
 func TestCallInOtherProcessIsBusy(t *testing.T) {
