@@ -227,7 +227,8 @@ func randomFile(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (s
 // errOriginal means that reading a file on this machine has failed. This says nothing about its backup.
 var errOriginal = errors.New("the original cannot be read")
 
-// isStorable reports whether t is in the range of each file system that is in use. The range of FAT begins in 1980.
+// isStorable reports whether every file system can store t. No range begins after 1980. Some end in 2038, but a file
+// system that is in use can store the present time.
 func isStorable(t time.Time) bool { return t.Year() > 1980 && t.Before(time.Now()) }
 
 // compare returns an error if a restored file differs from the backup, or from an original that has not changed since.
