@@ -427,7 +427,7 @@ func (j *Judgment) Repeats(parent *snapshot.Snapshot) bool {
 
 // Commit records the judgment. published is false if the snapshot was dropped, because it repeats its parent.
 //
-// It saves the state in the cache, and marks the inherited backups that were compared.
+// It saves the state in the cache, and marks the inherited backups that were compared or restored.
 func (j *Judgment) Commit(published bool) {
 	if j.disabled() {
 		return
@@ -455,6 +455,9 @@ func (j *Judgment) Commit(published bool) {
 	}
 	for _, inherited := range j.reconciled {
 		j.watch.repo.MarkReconciled(inherited)
+	}
+	if !s.Incomplete {
+		j.watch.repo.ConfirmRestored(s.Source)
 	}
 }
 

@@ -352,6 +352,48 @@ func TestLaterBackupOfEarlierMachine(t *testing.T) {
 	m.hasLoss(m.backUpTo(june), 2)
 }
 
+// The new machine has restored two backups, one after the other. After an undo, it lacks a file of the second.
+func TestUndoOnNewMachine(t *testing.T) {
+	tests := []struct {
+		name        string
+		backUpFirst bool
+		undoID      string
+		wantLost    int64
+	}{
+		{name: "at once", undoID: "second", wantLost: 1},
+		{name: "after a backup", backUpFirst: true, undoID: "second"},
+		{name: "of another restore", undoID: "third"},
+		{name: "without a record"},
+	}
+	for _, test := range tests {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			m := newMachine(t)
+			m.create("files/notes")
+			first := m.backUp()
+			m.create("files/thesis")
+			second := m.backUp()
+			m.replace(second)
+
+			repo := m.repos[0]
+			_, err := repo.Restore(t.Context(), second, restore.Options{To: m.path("files")})
+			m.check(err)
+			repo.MarkRestored(first, "first")
+			repo.MarkRestored(second, "second")
+			if test.backUpFirst {
+				m.hasLoss(m.backUp(), 0)
+			}
+
+			m.check(repo.UnmarkRestored(test.undoID))
+			if repo.Inherited(first) {
+				t.Error("the undo has taken back the first restore")
+			}
+			m.remove("files/thesis")
+			m.hasLoss(m.backUp(), test.wantLost)
+		})
+	}
+}
+
 func TestCleaningUpAfterRansomware(t *testing.T) {
 	m, _ := withAlbum(t)
 	locked := func(name string) { m.move(name, name+".locked"); m.encrypt(name + ".locked") }

@@ -123,6 +123,9 @@ func AppendFile(path string) (*os.File, error) {
 	return os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_RDWR, 0o600)
 }
 
+// OpenFile opens a file for reading.
+func OpenFile(path string) (*os.File, error) { return os.Open(path) }
+
 func ReadFile(path string) ([]byte, error) { return os.ReadFile(path) }
 
 func RemoveFile(path string) error { return os.Remove(path) }

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,7 +34,30 @@ type undoRecord struct {
 	err     error
 }
 
-type recordHeader struct{ Command string }
+type recordHeader struct {
+	Command string
+	ID      string // random, because the user may repeat a command
+}
+
+// readHeader reads the first line of a record. The result is zero if this line is missing or damaged.
+func readHeader(record io.Reader) recordHeader {
+	var header recordHeader
+	line, err := bufio.NewReader(record).ReadBytes('\n')
+	if err != nil || json.Unmarshal(line, &header) != nil {
+		return recordHeader{}
+	}
+	return header
+}
+
+// UndoID returns the random ID of the record in file. It is "" if there is no readable record.
+func UndoID(file string) string {
+	record, err := osfs.OpenFile(file)
+	if err != nil {
+		return ""
+	}
+	defer record.Close()
+	return readHeader(record).ID
+}
 
 // recordEnd is written after the last restore of a command.
 const recordEnd = "{}\n"
@@ -88,17 +112,12 @@ func (r *undoRecord) begin() error {
 		return err
 	}
 	r.file = f
-	return json.NewEncoder(f).Encode(recordHeader{r.options.Command})
+	return json.NewEncoder(f).Encode(recordHeader{Command: r.options.Command, ID: rand.Text()})
 }
 
 // continues reports whether f is the record of this command, and the command has not ended.
 func continues(f io.ReadSeeker, command string) bool {
-	var header recordHeader
-	line, err := bufio.NewReader(f).ReadBytes('\n')
-	if err != nil || json.Unmarshal(line, &header) != nil {
-		return false
-	}
-	if command == "" || header.Command != command {
+	if command == "" || readHeader(f).Command != command {
 		return false
 	}
 
@@ -106,7 +125,7 @@ func continues(f io.ReadSeeker, command string) bool {
 	if _, err := f.Seek(-int64(len(end)), io.SeekEnd); err != nil {
 		return false
 	}
-	_, err = io.ReadFull(f, end)
+	_, err := io.ReadFull(f, end)
 	return err == nil && string(end) != recordEnd
 }
 

@@ -1145,7 +1145,8 @@ func (w *world) restoreInPlace(n int) {
 	w.stopService()
 	folder := pick(n, docs, pics)
 	before := w.observe().files
-	r := w.coffer("restore", "--json", "~/"+folder, fmt.Sprint("--exact=", n == 6 || n == 7))
+	exact := n == 6 || n == 7
+	r := w.coffer("restore", "--json", "~/"+folder, fmt.Sprint("--exact=", exact))
 	w.touched(folder)
 
 	// After a restore that has changed nothing, --undo would reverse an earlier one.

@@ -11,6 +11,7 @@ import (
 	"coffer/backup/choose"
 	"coffer/backup/loss"
 	"coffer/backup/report"
+	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/human"
@@ -295,17 +296,15 @@ func (h *History) lossGap(n loss.Notice, o RestoreOptions) report.Gap {
 
 // recordRestored records each source that a restore has put back completely, in its old place. This matters after this
 // machine has replaced an earlier one. Files that are missing later then count as deleted here, and not as never
-// restored.
+// restored. Until the next backup, [Undo] takes this back.
 func (h *History) recordRestored(parts []Part, o RestoreOptions, done Restored) {
 	if o.To != "" || len(done.Failed) > 0 || !h.ofThisMachine() {
 		return
 	}
 	for _, p := range parts {
 		whole := filepath.Clean(p.Path) == h.Top(p.Backup) && !p.Backup.Incomplete && !p.sparesSystem
-
-		// A backup of this machine is later than all inherited ones, but may lack the files of a disk in a drawer.
-		if whole && p.Repo().Inherited(p.Backup) {
-			p.Repo().MarkReconciled(p.Backup)
+		if whole {
+			p.Repo().MarkRestored(p.Backup, restore.UndoID(undoFile(h.Target.Machine)))
 		}
 	}
 }
