@@ -222,6 +222,60 @@ func TestRemovedFolderWithLoss(t *testing.T) {
 	p.hasAlbum("")
 }
 
+// No backup closes the loss of a removed folder. The folder around it loses the same files later.
+func TestLostFileOfTwoFolders(t *testing.T) {
+	p := withPhotos(t)
+	p.write("files/album/cover", "stays")
+	p.run(exitOK, "add", p.path("files/album"))
+	p.run(exitOK, "backup")
+	for i := range lostPhotos {
+		p.check(os.Remove(p.path(photoName(i))))
+	}
+	p.run(exitIncomplete, "backup")
+	p.run(exitOK, "restore", "--lost")
+	p.run(exitOK, "remove", p.path("files/album"))
+
+	p.write(photoName(0), "retouched")
+	p.run(exitOK, "backup")
+	p.check(os.RemoveAll(p.path("files/album")))
+	p.run(exitIncomplete, "backup")
+
+	p.run(exitOK, "restore", "--lost", p.path("files"))
+	p.hasFile(photoName(0), "retouched")
+	p.hasFile(photoName(1), "photo 1")
+}
+
+func TestLostFilesOfFoldersWithSameName(t *testing.T) {
+	p := withPhotos(t)
+	p.write("work/files/notes", "stays")
+	for i := range lostPhotos {
+		p.write("work/"+photoName(i), fmt.Sprint("scan ", i))
+	}
+	p.run(exitOK, "add", p.path("work/files"))
+	p.run(exitOK, "backup")
+	p.check(os.RemoveAll(p.path("work/files/album")))
+	p.losesAlbum()
+
+	if out := p.run(exitOK, "restore", "--lost", "--to", p.path("out")); !strings.Contains(out, "24 files") {
+		t.Errorf("the files of one folder are missing: %s", out)
+	}
+}
+
+func TestNewMachineLosesNothingOfRemovedFolder(t *testing.T) {
+	p := withPhotos(t)
+	p.run(exitOK, "add", p.path("files/album"))
+	p.run(exitOK, "backup")
+	p.run(exitOK, "remove", p.path("files/album"))
+	p.check(os.Remove(p.path(photoName(0))))
+	p.run(exitOK, "backup")
+
+	next := newPerson(t)
+	next.run(exitOK, "recover", "--yes", "--no-files", "--target", p.path("target"), "--paper-key", p.path("key"))
+	next.run(exitOK, "restore", "--lost", next.path("files"))
+	next.lacksFile(photoName(0))
+	next.hasFile(photoName(1), "photo 1")
+}
+
 func TestForgetByIDWinsOverPin(t *testing.T) {
 	p := withPhotos(t)
 	good := p.backupIDs("target")[0]

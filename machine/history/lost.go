@@ -66,6 +66,22 @@ func (o Others) String() string {
 		human.Count(o.Files, "other file"), have, human.When(o.Since, time.Now()), o.Command)
 }
 
+// lostPlan has the files of one loss that the disk still lacks, and the encrypted files that must move away.
+type lostPlan struct {
+	files       []loss.File
+	noise       []loss.File
+	top         string // the folder of the source on this machine
+	destination destination
+}
+
+// route says where a lost file was, and where a restore writes it. With [RestoreOptions.To], neither path alone is
+// unique.
+type route struct{ from, to string }
+
+func (p lostPlan) routeOf(f loss.File) route {
+	return route{from: filepath.Join(p.top, f.Path), to: p.destination.pathOf(f.Path)}
+}
+
 // lostPart is one restore of lost files.
 type lostPart struct {
 	*loss.Selection
@@ -83,19 +99,25 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 		done.Gaps = slices.Clone(visit.Gaps)
 	}
 
-	var parts []lostPart
+	var plans []lostPlan
 	var losses []lossOf
 	for _, l := range h.lastLosses(o.Path) {
-		now := h.addInherited(&l)
-		if !l.Open() || (o.Path == "" && h.removed(l.Source)) {
+		// A removed source counts only with a path and a loss of its own. No recovery restores its last backup, which
+		// may have files that the user has deleted long ago.
+		if h.removed(l.Source) && (o.Path == "" || !l.Open()) {
 			continue
 		}
 
-		more, err := h.planLost(ctx, &l, now, o, &done)
+		now := h.addInherited(&l)
+		if !l.Open() {
+			continue
+		}
+
+		plan, err := h.planLost(ctx, &l, now, o, &done)
 		if err != nil {
 			return done, err
 		}
-		parts = append(parts, more...)
+		plans = append(plans, plan)
 		if slices.Contains(done.Sources, l.Source) {
 			losses = append(losses, l)
 		}
@@ -106,7 +128,7 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 
 	// After a gap or an interruption, the user will try again. No backup must close the loss before that.
 	release := h.holdOpen(losses, o)
-	err := h.writeLost(ctx, parts, o, &done.Restored)
+	err := h.writeLost(ctx, lostParts(plans, done.Garbled), o, &done.Restored)
 	done.Gaps = report.Distinct(append(done.Gaps, FailedGaps(done.Failed)...))
 	if err == nil && len(done.Gaps) == 0 {
 		release()
@@ -176,15 +198,15 @@ func (h *History) addInherited(l *lossOf) loss.Side {
 	return now
 }
 
-// planLost returns the restores for one loss. It finds the lost files below o.Path, and selects those that the disk
+// planLost returns the plan for one loss. It finds the lost files below o.Path, and selects those that the disk
 // still lacks. It adds what the user must know to done. The backup now is the result of [History.addInherited].
 // It also sets l.partial.
 func (h *History) planLost(
 	ctx context.Context, l *lossOf, now loss.Side, o RestoreOptions, done *Recovered,
-) ([]lostPart, error) {
+) (lostPlan, error) {
 	found, gaps, err := h.findLost(ctx, *l, now)
 	if err != nil {
-		return nil, err
+		return lostPlan{}, err
 	}
 
 	// A backup from before the end of the loss cannot show which files are missing.
@@ -198,7 +220,7 @@ func (h *History) planLost(
 
 	// A loss that does not concern the path of the user is not reported.
 	if len(found.Lost)+len(found.Along)+len(gaps) == 0 && o.Path != "" {
-		return nil, nil
+		return lostPlan{}, nil
 	}
 
 	done.Sources = append(done.Sources, l.Source)
@@ -207,7 +229,7 @@ func (h *History) planLost(
 
 	dest, err := l.destination(o, found)
 	if err != nil {
-		return nil, err
+		return lostPlan{}, err
 	}
 	folder := filepath.Join(l.present.Top, dest.inside)
 	if o.Path == "" {
@@ -244,11 +266,43 @@ func (h *History) planLost(
 	noise := slices.DeleteFunc(found.Noise, func(f loss.File) bool {
 		return !looksEncrypted(dest.pathOf(f.Path)) || dest.behindLink(f.Path)
 	})
-	var parts []lostPart
-	for _, s := range loss.Select(files, noise) {
-		parts = append(parts, lostPart{Selection: s, destination: dest})
+	return lostPlan{files: files, noise: noise, top: l.present.Top, destination: dest}, nil
+}
+
+// lostParts returns the restores for the plans. If one source is inside another, both may have lost the same file. Only
+// its best version is restored.
+func lostParts(plans []lostPlan, ransomware bool) (parts []lostPart) {
+	best := make(map[route]*loss.File)
+	for _, p := range plans {
+		for i, f := range p.files {
+			r := p.routeOf(f)
+			if best[r] == nil || isBetter(f, *best[r], ransomware) {
+				best[r] = &p.files[i]
+			}
+		}
 	}
-	return parts, nil
+
+	for _, p := range plans {
+		var files []loss.File
+		for _, f := range p.files {
+			if f.In.Source == best[p.routeOf(f)].In.Source {
+				files = append(files, f)
+			}
+		}
+		for _, s := range loss.Select(files, p.noise) {
+			parts = append(parts, lostPart{Selection: s, destination: p.destination})
+		}
+	}
+	return parts
+}
+
+// isBetter compares two versions of a file. It prefers the later backup. But after ransomware, a version that looks
+// encrypted comes last.
+func isBetter(f, other loss.File, ransomware bool) bool {
+	if ransomware && f.Noise() != other.Noise() {
+		return other.Noise()
+	}
+	return f.In.Order().After(other.In.Order())
 }
 
 // destination says where the files of a source go.
