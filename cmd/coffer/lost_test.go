@@ -256,9 +256,34 @@ func TestLostFilesOfFoldersWithSameName(t *testing.T) {
 	p.check(os.RemoveAll(p.path("work/files/album")))
 	p.losesAlbum()
 
-	if out := p.run(exitOK, "restore", "--lost", "--to", p.path("out")); !strings.Contains(out, "24 files") {
-		t.Errorf("the files of one folder are missing: %s", out)
+	p.run(exitOK, "restore", "--lost", "--to", p.path("out"))
+
+	// Both folders go to the same place, so either one replaces the files of the other.
+	replaced, err := filepath.Glob(p.path("out/files/Replaced/*/album/0.jpg"))
+	p.check(err)
+	found := make(map[string]bool)
+	for _, file := range append(replaced, p.path("out/files/album/0.jpg")) {
+		content, err := os.ReadFile(file)
+		p.check(err)
+		found[string(content)] = true
 	}
+	if !found["photo 0"] || !found["scan 0"] {
+		t.Errorf("the file of one folder is missing: %v", found)
+	}
+}
+
+func TestLostFilesOfNestedFoldersElsewhere(t *testing.T) {
+	p := withPhotos(t)
+	p.run(exitOK, "add", p.path("files/album"))
+	p.run(exitOK, "backup")
+	for i := range lostPhotos {
+		p.encrypts(photoName(i), "")
+	}
+	p.run(exitIncomplete, "backup")
+
+	p.run(exitOK, "restore", "--lost", "--to", p.path("out"))
+	p.hasAlbum("out")
+	p.hasFile("out/album/0.jpg", "photo 0")
 }
 
 func TestNewMachineLosesNothingOfRemovedFolder(t *testing.T) {
