@@ -102,8 +102,8 @@ func (h *History) RestoreLost(ctx context.Context, o RestoreOptions) (Recovered,
 	var plans []lostPlan
 	var losses []lossOf
 	for _, l := range h.lastLosses(o.Path) {
-		// A removed source counts only with a path and a loss of its own. No recovery restores its last backup, which
-		// may have files that the user has deleted long ago.
+		// A removed source counts only if the user names a path, and its loss is open already. Otherwise, a new machine
+		// would take all files of its last backup for lost, also those that the user deleted long ago.
 		if h.removed(l.Source) && (o.Path == "" || !l.Open()) {
 			continue
 		}
