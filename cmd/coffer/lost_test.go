@@ -245,6 +245,26 @@ func TestLostFileOfTwoFolders(t *testing.T) {
 	p.hasFile(photoName(1), "photo 1")
 }
 
+// The inner folder is added after the attack, so its backups have only the encrypted files.
+func TestLostFileOfTwoFoldersAfterRansomware(t *testing.T) {
+	p := withPhotos(t)
+	p.write("files/album/cover", "stays")
+	for i := range lostPhotos {
+		p.encrypts(photoName(i), "")
+	}
+	p.run(exitIncomplete, "backup")
+	p.run(exitOK, "add", p.path("files/album"))
+	p.run(exitIncomplete, "backup")
+
+	for i := range lostPhotos {
+		p.check(os.Remove(p.path(photoName(i))))
+	}
+	p.run(exitIncomplete, "backup")
+
+	p.run(exitOK, "restore", "--lost")
+	p.hasAlbum("")
+}
+
 func TestLostFilesOfFoldersWithSameName(t *testing.T) {
 	p := withPhotos(t)
 	p.write("work/files/notes", "stays")
