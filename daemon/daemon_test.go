@@ -817,8 +817,8 @@ func TestDiskUnplugged(t *testing.T) {
 	inBubble(t, func(t *testing.T, state string, start time.Time) {
 		b := begin(t, state, bothTargets, testFolder("docs"))
 		time.Sleep(time.Minute)
-		b.disks.plug(usbDisk)
 		b.usb.set(func() { b.usb.takes["docs"] = time.Hour })
+		b.disks.plug(usbDisk)
 		time.Sleep(time.Minute)
 		b.disks.plug()
 		synctest.Wait()
