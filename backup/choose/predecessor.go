@@ -18,31 +18,61 @@ import (
 //	restored or declined ([snapshot.Snapshot.Seen]), and has other files in the requested path.
 
 // notePredecessors records warnings about files that an earlier machine backed up but that were never restored to its
-// replacement. It starts at the machine that made p's snapshot and works back through each machine's predecessor.
+// replacement. It also checks the sources that enclose p, because the earlier machine may have saved p's files only as
+// part of those.
 func (c *chooser) notePredecessors(ctx context.Context, p Part) {
 	if !p.Backup.OnDisk() {
 		return
 	}
 
+	c.notePredecessorsOf(ctx, p, p.Backup.Source, p.Backup)
+	for _, outer := range c.present {
+		// A source that is no longer configured gets no further snapshot that could record a restore.
+		encloses := outer.Source != p.Backup.Source && Within(outer.Covers(), p.Backup.Covers())
+		if !encloses || !p.Backup.Lists(outer.Source) {
+			continue
+		}
+
+		current := outer
+		if outer.History != p.Backup.History && p.Backup.after(outer) {
+			current = p.Backup // the new machine has not backed up the outer source yet
+		}
+		c.notePredecessorsOf(ctx, p, outer.Source, current)
+	}
+}
+
+// notePredecessorsOf looks for unrestored files of p in the snapshots of one source. It starts at the machine that
+// made the current snapshot and works back through each machine's predecessor.
+func (c *chooser) notePredecessorsOf(ctx context.Context, p Part, source string, current Backup) {
 	earlier := slices.DeleteFunc(slices.Clone(c.all), func(b Backup) bool {
-		return b.Source != p.Backup.Source || b.Incomplete || !p.Backup.after(b)
+		return b.Source != source || b.Incomplete || !current.after(b)
 	})
-	for successor := p.Backup; !successor.DeclinesPredecessors(); {
+	for successor := current; !successor.DeclinesPredecessors(); {
 		earlier = slices.DeleteFunc(earlier, func(b Backup) bool { return b.History == successor.History })
 		if len(earlier) == 0 {
 			return
 		}
 
 		last := earlier[0]
-		others := newestElsewhere(madeBy(c.all, last.History), last)
-		c.noteUnrestored(ctx, p, madeBy(earlier, last.History), successor.Seen)
+		seen := successor.Seen
+		successor = last
+		if c.savedSeparately(p.Backup.Source, last) {
+			continue
+		}
+		c.noteUnrestored(ctx, p, madeBy(earlier, last.History), seen)
 
 		// The successor may have restored the entries that last carried over, and saved them as its own.
 		if last.Offline == "" {
-			c.noteCarriedOver(ctx, p, last, others)
+			c.noteCarriedOver(ctx, p, last, newestElsewhere(madeBy(c.all, last.History), last))
 		}
-		successor = last
 	}
+}
+
+// savedSeparately reports whether the machine that made the snapshot outer also had the given source configured, and
+// completed a separate snapshot of it.
+func (c *chooser) savedSeparately(source string, outer Backup) bool {
+	complete := func(b Backup) bool { return b.Source == source && b.History == outer.History && !b.Incomplete }
+	return outer.Source != source && outer.Lists(source) && slices.ContainsFunc(c.all, complete)
 }
 
 func madeBy(all []Backup, history string) []Backup {
@@ -82,9 +112,16 @@ func (c *chooser) noteUnrestored(ctx context.Context, p Part, snapshots []Backup
 			return
 		}
 
+		what := human.Count(files, "file")
+		if b.Source != p.Backup.Source {
+			what += " in " + p.Backup.Source
+		}
 		g := newGap(report.Newer, "A backup of your previous machine%s has %s that you have not restored.",
-			b.offlineSuffix(), human.Count(files, "file"))
+			b.offlineSuffix(), what)
 		g.Path = p.Path
+		if Within(c.Path, b.Covers()) {
+			g.Path = b.Covers() // only a restore of the whole source ends the warning
+		}
 		g.Other = b
 		c.gaps = append(c.gaps, g)
 		if b.Offline == "" {
