@@ -83,12 +83,12 @@ func Deleted(ctx context.Context, earlier []Tree, now Tree, o Options) (Finding,
 // last snapshot that had every disk, however old, so pass the whole history, oldest first. If no such files are
 // missing, the finding is zero.
 func Unmounted(ctx context.Context, all []Tree, now Tree, o Options) (Finding, error) {
-	if !now.LacksDisk {
+	if len(now.Unmounted) == 0 {
 		return Finding{}, nil
 	}
 
 	o.MountsMayGo = false
-	withEveryDisk := slices.DeleteFunc(slices.Clone(all), func(t Tree) bool { return t.LacksDisk })
+	withEveryDisk := slices.DeleteFunc(slices.Clone(all), func(t Tree) bool { return len(t.Unmounted) > 0 })
 	found, err := Deleted(ctx, Window(withEveryDisk, now, 0), now, o)
 	if len(found.Unreachable) == 0 {
 		return Finding{}, err

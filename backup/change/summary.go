@@ -3,6 +3,7 @@ package change
 import (
 	"cmp"
 	"path"
+	"slices"
 )
 
 // Warning thresholds, in files.
@@ -50,6 +51,11 @@ type Unreachable struct {
 // Differs reports whether any file differs.
 func (s Summary) Differs() bool {
 	return s.Added+s.Changed+s.Deleted+s.Moved+s.Encrypted+len(s.Unreachable) > 0
+}
+
+// HasUnreachable reports whether s.Unreachable lists dir, one of its parents or one of its subdirectories.
+func (s Summary) HasUnreachable(dir string) bool {
+	return slices.ContainsFunc(s.Unreachable, func(u Unreachable) bool { return within(u.Folder, dir) || within(dir, u.Folder) })
 }
 
 // LooksEncrypted reports whether enough files show signs of encryption to suspect ransomware.

@@ -69,8 +69,13 @@ type Observation struct {
 	absences      []absence
 }
 
-// Incomplete reports whether a previously backed-up disk is missing, so that the snapshot lacks its files.
-func (o *Observation) Incomplete() bool { return len(o.absences) > 0 }
+// Unmounted returns the directories whose files the snapshot lacks because a previously backed-up disk is missing.
+func (o *Observation) Unmounted() (dirs []string) {
+	for _, a := range o.absences {
+		dirs = append(dirs, a.Folder)
+	}
+	return dirs
+}
 
 // Observe compares the new snapshot s with the previous backup to detect mass deletions, ransomware and missing
 // disks. The callback must return a directory node from the scan's cache, or nil if the node is not cached. Call

@@ -29,7 +29,7 @@ func (s *Snapshot) version() version {
 	shared.Partial = false
 	shared.Beside = nil
 	shared.NoRoom = false
-	shared.LacksDisk = false
+	shared.Unmounted = nil
 
 	// Encoding succeeds, because s was encoded or decoded before.
 	payload, _ := shared.encode()

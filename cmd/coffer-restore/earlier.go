@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"time"
 
@@ -33,7 +34,7 @@ func (c *contents) findEarlier(ctx context.Context, all []change.Tree, repos map
 		earlier := change.Window(lineage, now, change.Lookback)
 		o := change.Options{
 			LeftOut:     func(name string, _ int64) bool { return s.part.Skips(name, true) },
-			MountsMayGo: !s.LacksDisk,
+			MountsMayGo: len(s.Unmounted) == 0,
 		}
 
 		found, err := change.Encrypted(ctx, earlier, now, o)
@@ -49,9 +50,11 @@ func (c *contents) findEarlier(ctx context.Context, all []change.Tree, repos map
 		if err != nil {
 			c.addGap(report.Damage, fmt.Sprintf("Some earlier backups of %s cannot be read: %v.", s.Source, err))
 		}
-		if s.LacksDisk && len(found.Unreachable) == 0 {
-			text := fmt.Sprintf("The backup of %s is missing the files of a disk that was not mounted.", s.Source)
-			c.addGap(report.NotMounted, text)
+		for _, dir := range s.Unmounted {
+			if !found.HasUnreachable(dir) && !s.part.Skips(dir, true) {
+				c.addGap(report.NotMounted, fmt.Sprintf(
+					"The backup is missing files in %s because their disk was not mounted.", path.Join(s.Source, dir)))
+			}
 		}
 		if found.LooksEncrypted() || found.MostlyDeleted() || len(found.Unreachable) > 0 {
 			before := found.Before.Snapshot

@@ -334,7 +334,7 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 
 	// While the card is away, no backup can store its file again at a disk that has lost it.
 	promised := w.reachable()
-	if hasGap(gaps, "never saved") {
+	if hasGap(gaps, "never saved", "not mounted") {
 		promised[cardPhoto] = w.promised(func(d *drive) bool { return d.plugged && !d.damaged })[cardPhoto]
 	}
 	if w.copiedDamage && hasGap(gaps, "never saved") || hasGap(gaps, "damage", "unconfirmed", "other machine") {

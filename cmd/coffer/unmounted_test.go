@@ -59,11 +59,17 @@ func TestMissingDiskIsReportedUntilGivenUp(t *testing.T) {
 		return
 	}
 	p := withFiles(t)
-	p.losesDisks("files/card")
+	p.write("files/media/list", "text")
+	p.Sh("mkdir files/empty")
+	p.losesDisks("files/media/card")
 	p.run(exitOK, "target", "remove", "target")
 	p.run(exitIncomplete, "backup")
-	p.says("a disk that was not mounted", exitIncomplete, "restore", "~/files", "--to", t.TempDir())
-	p.says("a disk that was not mounted", exitIncomplete, "restore", "~/files/card", "--to", t.TempDir())
+	for _, path := range []string{"~/files", "~/files/media", "~/files/media/card"} {
+		p.says("missing files in ~/files/media/card because", exitIncomplete, "restore", path, "--to", t.TempDir())
+	}
+	for _, path := range []string{"~/files/empty", "~/files/media/list"} {
+		p.run(exitOK, "restore", path, "--to", t.TempDir())
+	}
 
 	p.run(exitOK, "dismiss", "--missing-disks")
 	p.run(exitOK, "backup")

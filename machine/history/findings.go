@@ -182,13 +182,16 @@ func (h *History) unmountedGaps(p Part, o RestoreOptions) (gaps []report.Gap) {
 		})
 	}
 
-	// Without a snapshot that has the disk, its mount point is unknown and could be any empty directory.
-	mayLackDisk := p.Inside == "/" || (p.Entry.Dir() && p.Entry.Count == 0)
-	if len(gaps) == 0 && p.Backup.LacksDisk && mayLackDisk {
+	// For these disks, no snapshot with their files could be found.
+	for _, dir := range p.Backup.Unmounted {
+		affected := choose.Within(p.Inside, dir) || choose.Within(dir, p.Inside)
+		if !affected || !p.Entry.Dir() || p.Skips(dir, true) || found.HasUnreachable(dir) {
+			continue
+		}
 		gaps = append(gaps, report.Gap{
 			Kind: report.NotMounted,
-			Text: fmt.Sprintf("This backup of %s is missing the files of a disk that was not mounted.",
-				p.Backup.Source),
+			Text: fmt.Sprintf("This backup is missing files in %s because their disk was not mounted.",
+				config.FolderName(filepath.Join(Top(p.Backup), dir))),
 			Hint: advice.Say("Look for them on that disk, or at a target that has older backups."),
 		})
 	}
