@@ -243,7 +243,7 @@ func TestRestoreTargetItself(t *testing.T) {
 	}
 	o.left.Store(1 << 30)
 	must(t, restore(broken))
-	want := map[string]os.FileMode{there: 0o777, made: 0o751, part: 0o700, broken: 0o751}
+	want := map[string]os.FileMode{there: 0o777, made: 0o751, part: 0o751, broken: 0o751}
 	must(t, os.Chmod(f.src, 0o700))
 	must(t, restore(f.src))
 	want[f.src] = 0o751

@@ -303,18 +303,21 @@ func (r *restorer) plan(ctx context.Context) error {
 	}
 
 	r.dirs = append(r.dirs, r.top)
-	if len(r.options.Paths) == 0 {
-		// Apply the root's attributes only to a new destination or when restoring in place.
-		inPlace := r.options.To == r.saved.TopDir && !r.options.Merge
-		if !r.saved.Single && (r.topIsNew || inPlace) {
-			root := *r.saved.Root
-			root.Xattrs = slices.Clone(root.Xattrs)
-			r.owners.apply(&root, &r.log, r.top.path)
-			r.top.entry = &root
-		}
-		return r.planChildren(ctx, r.top, r.saved.Root, "")
+
+	// The destination gets the root's attributes if it is a new copy of the root, or if all of it is restored in place.
+	whole := len(r.options.Paths) == 0
+	newRoot := r.topIsNew && (whole || !r.options.Strip)
+	inPlace := whole && r.options.To == r.saved.TopDir && !r.options.Merge
+	if !r.saved.Single && (newRoot || inPlace) {
+		root := *r.saved.Root
+		root.Xattrs = slices.Clone(root.Xattrs)
+		r.owners.apply(&root, &r.log, r.top.path)
+		r.top.entry = &root
 	}
 
+	if whole {
+		return r.planChildren(ctx, r.top, r.saved.Root, "")
+	}
 	for _, p := range r.options.Paths {
 		if err := r.planPath(ctx, p); err != nil {
 			return err

@@ -43,6 +43,21 @@ func TestRecoverLinkedFolderWithoutItsDisk(t *testing.T) {
 	}
 }
 
+func TestOneFileRecreatesItsSourceFolder(t *testing.T) {
+	need.Slow(t)
+	p := withFiles(t)
+	p.Sh("chmod 750 files")
+	p.run(exitOK, "backup")
+	p.Sh("rm -r files")
+
+	p.run(exitOK, "restore", "~/files/notes")
+	info, err := os.Stat(p.path("files"))
+	p.check(err)
+	if got := info.Mode().Perm(); got != 0o750 {
+		t.Errorf("the folder has mode %o, want 750", got)
+	}
+}
+
 func TestModesAboveRecoveredSources(t *testing.T) {
 	need.Slow(t)
 	old := withFiles(t)

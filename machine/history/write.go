@@ -143,7 +143,7 @@ func writePart(ctx context.Context, p Part, o RestoreOptions) (Restored, error) 
 // user's home directory, where other users rarely need access.
 func missingParents(p Part) (parents []string) {
 	dir := Top(p.Backup)
-	if restoresTop := !p.Backup.Single && p.Version.Inside == "/"; restoresTop {
+	if !p.Backup.Single {
 		dir = filepath.Dir(dir)
 	}
 	if inHome := !filepath.IsAbs(config.FolderName(dir)); inHome {
