@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -75,10 +76,10 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 	newest := presentBackups(repo, all, k.Host)
 
 	// An interrupted restore test may have left files behind.
-	if err := os.RemoveAll(k.restoreTestDir(repo)); err != nil {
+	if err := removeRestored(k.restoreTestDir(repo)); err != nil {
 		return Result{}, fmt.Errorf("deleting the last restore test: %w", err)
 	}
-	defer os.RemoveAll(k.restoreTestDir(repo))
+	defer removeRestored(k.restoreTestDir(repo))
 
 	files := 0
 	bad := 0
@@ -202,7 +203,20 @@ func (k keeper) testFolder(
 	}
 
 	// A file that was not restored usually fails the comparison, too, so the two counts are not added.
-	return len(samples), max(bad, len(r.Failed)), os.RemoveAll(o.To)
+	return len(samples), max(bad, len(r.Failed)), removeRestored(o.To)
+}
+
+// removeRestored is like [os.RemoveAll], but also deletes directories that were restored with a read-only mode, such as
+// those in Go's module cache.
+func removeRestored(dir string) error {
+	// Any failure that matters also makes RemoveAll fail.
+	_ = filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() {
+			_ = os.Chmod(path, 0o700)
+		}
+		return nil
+	})
+	return os.RemoveAll(dir)
 }
 
 // restoredPath returns the path of the named file after a restore into dir. This is normally dir/name, but a restore

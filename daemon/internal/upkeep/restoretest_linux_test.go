@@ -15,7 +15,25 @@ import (
 	"coffer/test/testuser"
 )
 
-// A read error of the original is no damage of the backup.
+func TestRestoreTestReadOnlyDirectories(t *testing.T) {
+	if !testuser.Alone(t, testuser.NotRoot...) {
+		return
+	}
+	h := newHome(t)
+	h.write("module/go.mod", "text")
+	testuser.Shell(t, h.source, "chmod 555 . module")
+	h.backup("laptop", time.Now())
+	testuser.Shell(t, h.source, "chmod 755 . module")
+
+	// The second run fails if the first has left its files behind.
+	for range 2 {
+		if _, err := h.run("restore_test"); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// An unreadable original does not mean that the backup is damaged.
 func TestRestoreTestUnreadableOriginal(t *testing.T) {
 	// This is an empty regular file, and reading it gives EIO. Its time stays the same while it is open.
 	original, err := os.Open("/proc/self/mem")
