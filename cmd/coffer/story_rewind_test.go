@@ -283,9 +283,15 @@ func (w *world) restoreMissing(n int) {
 		}
 	}
 
-	// By choosing one of a previous machine's backups, the user declines its later ones.
+	// By choosing one of a previous machine's backups, the user declines its later ones, except on offline disks.
 	if b.maker != w.pc && w.partlyRecovered {
-		w.keepFiles(b.folder)
+		offline := w.promised((*drive).inDrawer)
+		visible := w.reachable()
+		for _, path := range w.paths() {
+			if isIn(path, b.folder) && w.mounted(path) && offline[path] <= visible[path] {
+				w.intend(path, after[path])
+			}
+		}
 	}
 }
 
