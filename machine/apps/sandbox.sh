@@ -21,5 +21,6 @@ for path in /etc/alternatives /etc/group /etc/ld.so.cache /etc/locale.alias /etc
 done
 
 # PostgreSQL does not need /proc, and the kernel refuses to mount it in a system container that masks parts of its own.
+# Without it, however, glibc must be told where a relocatable build such as conda-forge's is installed.
 env -i PATH="$PATH" LANG="${LC_ALL:-${LANG:-C}}" bwrap --unshare-all --new-session --die-with-parent \
-	--dev /dev --dir /tmp --bind "$d/tmp" /var/tmp --chdir / "$@"
+	--setenv LD_ORIGIN_PATH "${initdb%/*}" --dev /dev --dir /tmp --bind "$d/tmp" /var/tmp --chdir / "$@"
