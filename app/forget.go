@@ -326,7 +326,8 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 	}
 	r.Kept += old.Pinned
 	if old.Pinned > 0 {
-		a.pending("Kept: %s from before many files were deleted or changed.", human.Count(old.Pinned, "backup"))
+		a.pending("Kept: %s that you may need to recover deleted, encrypted or unmounted files.",
+			human.Count(old.Pinned, "backup"))
 		a.next(advice.Do("To delete them too", action.Forget).
 			Do("The IDs are in", action.ShowHistory))
 	}

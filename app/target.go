@@ -278,8 +278,8 @@ func (a *App) RemoveTarget(ctx context.Context, m *machine.Machine, name string)
 	}
 
 	if pinned > 0 {
-		a.warn("%q has %s from before many files were deleted or changed. Keep it, unless you have all these files.",
-			t.Name, human.Count(pinned, "backup"))
+		a.warn("%q has %s that you may need to recover deleted, encrypted or unmounted files. "+
+			"Keep it, unless you have all these files.", t.Name, human.Count(pinned, "backup"))
 	}
 	if leftover := t.State().Leftover; leftover != (seal.ID{}) {
 		a.warn("A move may have left S3 objects at %q, in the folder s3/%s. They stay there.", t.Name, leftover)

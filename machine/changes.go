@@ -85,7 +85,7 @@ func (m *Machine) remembered(ctx context.Context) (all []*snapshot.Snapshot) {
 // Pins returns the ranges of snapshots that the retention policy must not delete. It reads only local state.
 //
 // While a ransomware alert is open, all snapshots are pinned. Otherwise the pins cover the snapshots needed to recover
-// from a recorded attack or mass deletion. Pins set by coffer 1.0.0-rc.1 also apply.
+// from a recent mass deletion or a missing disk. Pins set by coffer 1.0.0-rc.1 also apply.
 func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {
 	pins := snapshot.Pins(m.remembered(ctx))
 	alerted := len(m.Alerts()) > 0
