@@ -60,7 +60,7 @@ type containerSettings struct {
 
 // ConfirmEmpty sets up a new container after the user has confirmed that the given backup locations are meant to be
 // empty. Confirmation is needed because an unmounted disk looks empty too. It is a one-time command because an
-// environment variable would stay set and disable the check for good.
+// environment variable would stay set and disable the check permanently.
 func (a *App) ConfirmEmpty(ctx context.Context, locations []string) error {
 	c, err := a.ReadContainerSettings()
 	if err != nil {

@@ -283,7 +283,7 @@ func (a *App) fetchCard(ctx context.Context, m *machine.Machine, renew bool) (cl
 	a.working("Asking the servers for your card")
 	card, err := m.Card(ctx, renew)
 	if errors.Is(err, client.ErrNoVault) && m.Ring.Profile().Has(keyring.MethodPassword) {
-		err = errors.New("this machine does not know the card, because it got the key from paper")
+		err = errors.New("this machine does not know the card, because it was set up with the paper key")
 		return card, errhint.Do(err, "Your card and password still work. To find your vault again", action.JoinVault)
 	}
 	if errors.Is(err, client.ErrSpent) {

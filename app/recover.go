@@ -128,13 +128,13 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *search) 
 	return &RecoverResult{Outcome: outcomeAfter(err), Installation: answer}, err
 }
 
-// adviseOnTheft warns at the end of a recovery if a thief still has the current backup key. A non-interactive recovery
+// adviseOnTheft warns at the end of a recovery if an attacker still has the current backup key. A non-interactive recovery
 // cannot ask whether the old machine was stolen, so it prints what to do if it was.
 func (a *App) adviseOnTheft(m *machine.Machine, f *RecoverOptions, s *search) {
 	keyIsStolen := len(m.Ring.State().Next) > 0 // a new key was begun, but is not in use yet
 	switch {
 	case keyIsStolen && f.asks:
-		a.tell(ask.Warning, "The stolen computer still has your key.", advice.Do("To make the new one", action.EnterNewKey))
+		a.tell(ask.Warning, "The stolen computer still has your key.", advice.Do("To finish replacing it", action.EnterNewKey))
 	case keyIsStolen:
 		a.tell(ask.Warning, "Whoever has the old computer has your key.", advice.Do("Lock them out now", action.ReplaceKey))
 	case s.stolen.IsZero() && !f.asks:

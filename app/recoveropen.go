@@ -176,7 +176,7 @@ func (a *App) openRecovery(
 	}
 }
 
-// confirmAddresses asks the user, after a theft, to confirm each remote backup address supplied by the vault. The thief
+// confirmAddresses asks the user, after a theft, to confirm each remote backup address supplied by the vault. The attacker
 // could have planted the address of a server with forged, backdated snapshots.
 //
 // Unconfirmed targets are removed from settings. In non-interactive mode, none is confirmed, and they are recorded in s
@@ -571,7 +571,7 @@ func (a *App) getKeys(ctx context.Context, f *RecoverOptions, d *getkey.Dialog) 
 	f.usedCardOnDisk = f.Password.Card == "" && d.UsedCardOnDisk()
 
 	if d.Got != nil && d.Got.Strangers {
-		a.warn("There were tries that this machine has not made. If they were not yours, someone has your card.")
+		a.warn("Passwords were tried from another machine. If that was not you, someone has your card.")
 	}
 	if d.Got != nil && d.Got.Warning != nil {
 		a.warn("%s", human.Sentence(d.Got.Warning.Error()))

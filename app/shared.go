@@ -94,7 +94,7 @@ func (a *App) lookAtAll(ctx context.Context, targets []config.Target, d *getkey.
 		isNeighbour := func(other config.Target) bool { return setup.SameStorage(t, other) }
 		shared = shared || slices.ContainsFunc(targets[:i], isNeighbour)
 
-		// A target that fails is no error, because there are other ways to the key.
+		// Ignore a failing target, because other unlock methods remain.
 		found, _ := a.lookAt(ctx, t)
 		d.Kits = append(d.Kits, found.Kits...)
 		isKnown := func(c getkey.OwnedCard) bool { return c.Code == found.Card.Code }

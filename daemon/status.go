@@ -34,10 +34,10 @@ type Status struct {
 	PID      int       `json:"pid"`
 	Started  time.Time `json:"started"`
 	Seq      uint64    `json:"seq"`                // of the newest event
-	Endpoint string    `json:"endpoint,omitempty"` // URL of the S3 endpoint; package service sets it
+	Endpoint string    `json:"endpoint,omitempty"` // URL of the S3 endpoint
 	Notified []string  `json:"notified"`           // channels for messages about problems, such as "mail"
 
-	// EndpointHealth is absent if the S3 endpoint is off. Package service sets it.
+	// EndpointHealth is absent if the S3 endpoint is off.
 	EndpointHealth *EndpointHealth `json:"endpoint_health,omitempty"`
 
 	now time.Time // the moment that the status describes

@@ -21,7 +21,7 @@ type Objects interface {
 // ObjectsRead is the result of [Objects.Read].
 type ObjectsRead struct {
 	Versions, Bytes int64
-	Sound           bool // nothing is known to be lost or foreign, also outside of the selection
+	Intact          bool // nothing is known to be lost or foreign, also outside of the selection
 }
 
 // ObjectLocation identifies the target that stores the S3 endpoint's objects and the key that encrypts them.

@@ -7,12 +7,12 @@ fail() {
 	echo "release.sh: $*" >&2
 	exit 1
 }
-out=$(realpath -m "$1") key=${2:+$(realpath "$2")} rehearsal=${SIGNERS:+yes}
+out=$(realpath -m "$1") key=${2:+$(realpath "$2")} testing=${SIGNERS:+yes}
 signers=$(realpath "${SIGNERS:-$(dirname "$0")/signers}")
 cd "$(dirname "$0")/.."
 [[ ! -e $out ]] || fail "$out exists; remove it first"
 if [[ -n $key ]]; then # find mistakes before the long build
-	[[ -n $rehearsal ]] || ! grep -qx 'const Address = ""' coffer.go ||
+	[[ -n $testing ]] || ! grep -qx 'const Address = ""' coffer.go ||
 		fail "the project has no home; see docs/RELEASING.md"
 	trial=$(mktemp)
 	trap 'rm -f "$trial"' EXIT

@@ -59,7 +59,7 @@ func (s *story) tell(ctx context.Context) error {
 		{"She loses her phone and buys a new one", s.restore},
 		{"She changes her password", s.changePassword},
 		{"An attacker signs in to her drive and her account", s.guess},
-		{"Anna locks the attacker out and sets a new password", s.recoverFromThief},
+		{"Anna locks the attacker out and sets a new password", s.recoverFromAttack},
 		{"She adds a passkey and writes down the key", s.addMethods},
 		{"She turns the backup off and deletes it", s.delete},
 	}
@@ -159,7 +159,7 @@ func (s *story) changePassword(ctx context.Context) error {
 }
 
 func (s *story) guess(ctx context.Context) error {
-	thief, err := s.newPhone("phone of the thief")
+	attacker, err := s.newPhone("phone of the attacker")
 	if err != nil {
 		return err
 	}
@@ -169,17 +169,17 @@ func (s *story) guess(ctx context.Context) error {
 		firstPassword, "123456", "anna", "anna1990", "qwerty", "iloveyou", "ben", "beach", "letmein", "sunshine",
 	}
 	for _, guess := range guesses {
-		err := thief.backup.UnlockWithPassword(ctx, guess)
+		err := attacker.backup.UnlockWithPassword(ctx, guess)
 		if err := expect(err, appbackup.ErrWrongPassword, fmt.Sprintf("They try %q", guess)); err != nil {
 			return err
 		}
 	}
 
-	err = thief.backup.UnlockWithPassword(ctx, secondPassword)
+	err = attacker.backup.UnlockWithPassword(ctx, secondPassword)
 	return expect(err, appbackup.ErrNoTries, "Now even the right password fails")
 }
 
-func (s *story) recoverFromThief(ctx context.Context) error {
+func (s *story) recoverFromAttack(ctx context.Context) error {
 	// Run and Status would report the attack after the next daily check. Because a new password allows ten more
 	// tries, Anna first signs the attacker out of the drive and the app's server.
 	if err := s.phone.backup.SetPassword(ctx, thirdPassword); err != nil {

@@ -155,7 +155,7 @@ func (m *machineState) remembers(v version) bool {
 	return false
 }
 
-// arrivedAfterTheft reports whether a thief may have forged s. This applies to snapshots from a stolen predecessor of
+// arrivedAfterTheft reports whether an attacker may have forged s. This applies to snapshots from a stolen predecessor of
 // this machine, unless they are known to predate the theft.
 func (m *machineState) arrivedAfterTheft(s *Snapshot) bool {
 	return !m.owns(s) && slices.ContainsFunc(m.Earlier, s.isPartOf)
@@ -290,4 +290,20 @@ func Continue(dir string, last *Snapshot, stolen time.Time) error {
 
 	memory := &Memory{Dir: dir, Log: zap.NewNop()}
 	return memory.update(func(m *machineState) { *m = machineState{Earlier: earlier, Last: until} })
+}
+
+// History returns the current history ID, which identifies this machine in new snapshots, in the string form used by
+// [Snapshot].
+func (x *Memory) History() (id string) {
+	x.view(func(m *machineState) { id = m.History.String() })
+	return id
+}
+
+// Past returns this machine's snapshots, like [Memory.Own], except those dated after its last backup began. An attacker
+// with an old key may have forged those.
+func (x *Memory) Past(all []*Snapshot) (past []*Snapshot) {
+	x.view(func(m *machineState) {
+		past = filter(all, func(s *Snapshot) bool { return m.owns(s) && !s.Order().After(m.Last) })
+	})
+	return past
 }

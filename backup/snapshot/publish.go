@@ -231,7 +231,7 @@ func (p *Publisher) Write(ctx context.Context, s *Snapshot) error {
 }
 
 // encode serializes s. To a trusted snapshot from a stolen machine, it adds a MAC ([voucher]) that distinguishes the
-// snapshot from a thief's forgeries.
+// snapshot from an attacker's forgeries.
 func (p *Publisher) encode(s *Snapshot) ([]byte, error) {
 	payload, err := s.encode()
 	if err != nil || p.skipRecord || !s.ofStolenAncestor(p.earlier) {

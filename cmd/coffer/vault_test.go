@@ -189,7 +189,7 @@ func TestRecoverWithMistakes(t *testing.T) {
 	s.Types(card)
 	s.Reads(`Password \(9 tries left\): `)
 	s.Types(vaultPassword)
-	s.Reads("! There were tries that this machine has not made")
+	s.Reads("! Passwords were tried from another machine")
 	s.Reads("✗ disk: there are no coffer backups")
 	s.Types(s.Reads(`(\d)  A folder(?s:.*?)> `)[1])
 	s.Answers("Folder: ", t.TempDir(), "there are no coffer backups…\n…\nFolder: ", around, "Found backups")

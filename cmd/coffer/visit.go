@@ -18,7 +18,7 @@ import (
 const visitHelp = `
 
 On a machine that is not set up, this command asks for the key, like "coffer recover", and
---target names a PLACE. It changes no backups and leaves no key or settings on the machine.`
+--target takes a folder or URL. It changes no backups and leaves no key or settings behind.`
 
 // addVisit adds the flags for reading backups on a machine where coffer is not set up.
 func (f *fromFlags) addVisit(cmd *cobra.Command) {

@@ -182,7 +182,7 @@ func Card(file string) Option { return Option{"card", human.ShellWord(file)} }
 func PasswordFile(file string) Option { return Option{"password-file", human.ShellWord(file)} }
 
 // Rewind returns the --rewind option, which ignores backups stored after the given time. It serves to exclude backups
-// that a thief may have made.
+// that an attacker may have made.
 func Rewind(time string) Option { return Option{"rewind", human.ShellWord(time)} }
 
 // Empty returns the --empty option of the container image. It confirms that the backup target at location is expected

@@ -37,7 +37,7 @@ type Preview struct {
 	// Gaps are the known reasons why the restore would be incomplete.
 	Gaps []report.Gap `json:"-"`
 
-	// Notes are the remarks that the restore would make; see [Restored.Notes].
+	// Notes are remarks that would not make the restore incomplete, such as a large deletion before the backup.
 	Notes []report.Gap `json:"notes,omitempty"`
 }
 

@@ -1,4 +1,4 @@
-// Package room finds out what takes the space at a target, and what the user could give up. It deletes nothing.
+// Package room analyzes a target's space usage and proposes what could be deleted. It deletes nothing itself.
 package room
 
 import (

@@ -317,8 +317,8 @@ func (c *comparison) repairBuckets(ctx context.Context) error {
 		return true
 	})
 	for _, name := range slices.Sorted(maps.Keys(c.buckets)) {
-		mend := func(at location, _ *index.Bucket) error { return c.repairBucket(ctx, at, c.buckets[name]) }
-		err = errors.Join(err, c.withBucket(ctx, name, mend))
+		repair := func(at location, _ *index.Bucket) error { return c.repairBucket(ctx, at, c.buckets[name]) }
+		err = errors.Join(err, c.withBucket(ctx, name, repair))
 	}
 	return err
 }

@@ -79,7 +79,7 @@ func (runner *Runner) Read(
 
 	const giveUp = false
 	damage, err := e.Check(ctx, selects, giveUp)
-	read.Sound = len(damage.Lost)+len(damage.Foreign) == 0
+	read.Intact = len(damage.Lost)+len(damage.Foreign) == 0
 	return read, err
 }
 

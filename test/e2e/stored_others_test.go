@@ -40,7 +40,7 @@ func TestStoredReleasesInChromium(t *testing.T) {
 			page.press("All folders and files")
 
 			// The sample ends with a mass deletion, so the page also offers the folder as it was before that.
-			page.sees("src with the lost files")
+			page.sees("src with earlier files")
 			page.run(`[...document.querySelectorAll(".row b")].find((b) => b.innerText === "src").click()`)
 			page.press("Save this whole folder")
 			testuser.Eventually(t, "src.zip", func() bool { return a.Succeeds("test", "-s", "src.zip") })

@@ -111,7 +111,7 @@ func (k keeper) checkPart(
 // an alarm is left to the S3 endpoint.
 func describeObjects(r machine.ObjectsRead) string {
 	text := fmt.Sprintf("%s of the S3 endpoint read back, %s", human.Count(r.Versions, "object"), human.Size(r.Bytes))
-	if !r.Sound {
+	if !r.Intact {
 		text += "; some objects are lost or damaged"
 	}
 	return text

@@ -42,6 +42,7 @@ const (
 // restoreTestDir returns the private scratch directory for restore tests of repo. Each target has its own because
 // targets are tested concurrently.
 func (k keeper) restoreTestDir(repo *backup.Repo) string {
+	// The name dates from 1.0.0-rc.1, and keeping it ensures that the leftovers of that version are deleted too.
 	return filepath.Join(k.CacheDir, "rehearsal", repo.Store.Target())
 }
 

@@ -128,7 +128,7 @@ func dialOwn(ctx context.Context, network, address string) (net.Conn, error) {
 	}
 
 	conn.Close()
-	return nil, fmt.Errorf("none of your programs is listening at %s: %w", address, ctx.Err())
+	return nil, fmt.Errorf("no process owned by you is listening on %s: %w", address, ctx.Err())
 }
 
 // pinned returns a TLS configuration that accepts only the certificates in a PEM file. Normal verification would fail

@@ -357,7 +357,7 @@ type fileView struct {
 	Number, Of     int              // position in the folder
 	Away           *pageError
 	Unread         error // why Versions may lack those at one target
-	Media          bool  // the file is a photo or a film
+	Media          bool  // the file is a photo or a video
 	PDF            bool  // the browser's viewer may show the file
 	Text           string
 	Extracted      bool // Text comes from a document and lacks its layout

@@ -310,7 +310,7 @@ func (v *Vault) addAdmission(a *protocol.Admission, now time.Time, acceptExpired
 // within quota. The signature is not verified.
 //
 // An invitation may be redeemed twice, so that theft can be detected. Every machine then sees both the invitee's key
-// and the thief's, whichever came first.
+// and the attacker's, whichever came first.
 func (v *Vault) mayAdmit(a *protocol.Admission) bool {
 	root, known := v.roots[a.Signed.By]
 	limit := maxInvitedKeys
