@@ -1,6 +1,7 @@
 package service
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -49,5 +50,15 @@ func TestSupervise(t *testing.T) {
 		if log, _ := os.ReadFile(logFile(m.config)); len(log) != c.runs || int(told.Load()) != c.told {
 			t.Errorf("%s: %d starts and %d messages, want %d and %d", c.script, len(log), told.Load(), c.runs, c.told)
 		}
+	}
+}
+
+func TestRemovedSettingIsLogged(t *testing.T) {
+	m := newMachine(t)
+	m.Write("coffer.toml", m.Read("coffer.toml")+"\n[maintenance]\nrehearse = 'never'\n")
+
+	entry := m.start().logged("ignoring settings that no longer exist")
+	if got := fmt.Sprint(entry["settings"]); got != "[maintenance.rehearse]" {
+		t.Errorf("the service logs the settings %s", got)
 	}
 }
