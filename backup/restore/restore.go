@@ -270,9 +270,6 @@ func (r *restorer) open() (err error) {
 
 	missing := osfs.Missing(r.options.To)
 	r.topIsNew = missing > 0
-	if r.topIsNew {
-		r.undo.add("", step{Type: tree.Dir, Size: missing})
-	}
 	r.top.Dir, err = osfs.MakeAll(r.options.To)
 	if err != nil {
 		return fmt.Errorf("opening %s: %w", r.options.To, err)
@@ -283,6 +280,9 @@ func (r *restorer) open() (err error) {
 	}
 
 	if r.topIsNew {
+		// Unlike other steps, this one is logged afterwards, so that a mistyped destination leaves the previous log intact.
+		r.undo.add("", step{Type: tree.Dir, Size: missing})
+
 		// Some file systems have no modes.
 		_ = r.top.Chmod(unfinishedDirMode)
 

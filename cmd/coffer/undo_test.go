@@ -33,6 +33,19 @@ func TestUndoOfEarlierRestoreNeedsForce(t *testing.T) {
 	p.hasFile("files/letter", "edited")
 }
 
+func TestUndoSurvivesUnwritableDestination(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Alone(t, testuser.NotRoot...) {
+		return
+	}
+	p := withRestoredLetter(t)
+	p.Sh("mkdir -m 500 locked")
+	p.run(exitFailed, "restore", "~/files/letter", "--to", p.path("locked/copy"))
+
+	p.run(exitOK, "restore", "--undo", "--force")
+	p.hasFile("files/letter", "edited")
+}
+
 func TestUndoWithReadOnlyState(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Alone(t, "unshare", "--map-user=1000") {
