@@ -86,7 +86,7 @@ func (a Alert) Notice() report.Gap {
 		Kind: report.Ransomware,
 		Text: a.String(),
 		Hint: advice.Do("Clean or replace this machine, then rewind", action.RestoreExact.For(a.Source, a.Before.ID)).
-			Do("If you encrypted them yourself", action.DismissAlert),
+			Do("If you encrypted them yourself, or already have them back", action.DismissAlert),
 	}
 }
 

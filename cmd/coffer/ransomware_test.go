@@ -17,6 +17,7 @@ import (
 	"coffer/internal/config"
 	"coffer/test/need"
 	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 const lostPhotos = 12
@@ -239,6 +240,22 @@ func TestRewindUndoesRansomware(t *testing.T) {
 			p.run(exitOK, "restore", p.path("files"), "--to", p.path("out"))
 		})
 	}
+}
+
+func TestRewindClosesAlertDespiteUnreadableFile(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Alone(t, testuser.NotRoot...) {
+		return
+	}
+	p := withPhotos(t)
+	p.Sh("echo secret >files/.viminfo; chmod 0 files/.viminfo")
+	p.run(exitIncomplete, "backup")
+	p.encryptsAlbum()
+	good := suggestedRewind(p.run(exitIncomplete, "backup"))
+
+	p.says(".viminfo", exitIncomplete, "restore", "~/files", "--at", good, "--exact")
+	p.hasAlbum(".")
+	p.says("No alert is open", exitOK, "dismiss")
 }
 
 func TestAlertStopsExpiryUntilDismissed(t *testing.T) {

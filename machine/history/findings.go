@@ -234,14 +234,19 @@ func (h *History) alertGaps(p Part, o RestoreOptions) []report.Gap {
 // predates reports whether snapshot s holds the files from before the attack that raised the alert. A later snapshot
 // also counts if its contents match the last clean one. This is common when several targets are backed up in turn.
 func (h *History) predates(s *snapshot.Snapshot, alert change.Alert) bool {
+	return !s.Order().After(alert.Before.Order) || h.isLastClean(s, alert)
+}
+
+// isLastClean reports whether snapshot s has the same contents as the last snapshot before the alert's attack.
+func (h *History) isLastClean(s *snapshot.Snapshot, alert change.Alert) bool {
 	hasSameFiles := func(b choose.Backup) bool { return b.ID == alert.Before.ID && b.Root.Subtree == s.Root.Subtree }
-	return !s.Order().After(alert.Before.Order) || slices.ContainsFunc(h.backups(), hasSameFiles)
+	return slices.ContainsFunc(h.backups(), hasSameFiles)
 }
 
 // closeAlerts closes a source's ransomware alert if the restore has returned the whole source to its state before the
 // attack. Only an exact, in-place restore qualifies.
 func (h *History) closeAlerts(parts []Part, o RestoreOptions, done Restored) error {
-	if !o.Exact || o.To != "" || len(done.Failed) > 0 || !h.ofThisMachine() {
+	if !o.Exact || o.To != "" || done.retryMayHelp() || !h.ofThisMachine() {
 		return nil
 	}
 
@@ -249,7 +254,10 @@ func (h *History) closeAlerts(parts []Part, o RestoreOptions, done Restored) err
 	for _, alert := range m.Alerts() {
 		rewinds := func(p Part) bool {
 			whole := p.Backup.Source == alert.Source && p.Inside == "/"
-			return whole && h.predates(p.Backup, alert) && !p.check.encrypted.LooksEncrypted()
+
+			// A file that an older snapshot lacks may have been saved later, and would still be encrypted.
+			complete := len(done.Failed) == 0 || h.isLastClean(p.Backup, alert)
+			return whole && complete && h.predates(p.Backup, alert) && !p.check.encrypted.LooksEncrypted()
 		}
 		if !slices.ContainsFunc(parts, rewinds) {
 			continue

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 )
@@ -14,9 +13,7 @@ import (
 // recordRestored records which folders from the user's previous machine have been fully restored in place. Later
 // restores then stop warning about unrestored files in them. [Undo] can revert the record until the next backup.
 func (h *History) recordRestored(ctx context.Context, plan Plan, o RestoreOptions, done Restored) {
-	// A file that was never saved cannot come back, however often the restore is repeated.
-	retryMayHelp := func(f report.FileError) bool { return f.Cause != report.CauseNeverSaved }
-	if o.To != "" || !h.ofThisMachine() || slices.ContainsFunc(done.Failed, retryMayHelp) {
+	if o.To != "" || !h.ofThisMachine() || done.retryMayHelp() {
 		return
 	}
 
