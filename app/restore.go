@@ -348,14 +348,18 @@ func fileWarnings(warnings []report.FileError) (messages []ask.Message) {
 
 // UndoRestore reverses the last restore. Files that cannot be put back are listed and make the result incomplete. If
 // the last restore left nothing to undo, UndoRestore fails unless force is true, in which case it reverses the
-// previous restore.
+// previous restore. force also skips [history.CheckUndo].
 func (a *App) UndoRestore(m *machine.Machine, force bool) (*RestoreResult, error) {
 	if restored, stale := history.StaleUndo(m); stale && !force {
+		// The hint below would also skip this check, so the user has to see its result first.
+		if err := history.CheckUndo(m); err != nil {
+			return nil, err
+		}
 		return nil, errhint.Do(errors.New("the last restore changed no files or could not be recorded"),
-			"To undo the earlier restore or recovery from "+shownTime(restored), action.UndoEarlier)
+			"To undo the earlier restore or recovery from "+shownTime(restored), action.ForceUndo)
 	}
 
-	back, stay, err := history.Undo(m)
+	back, stay, err := history.Undo(m, force)
 	if err != nil {
 		return nil, err
 	}

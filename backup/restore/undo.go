@@ -264,6 +264,38 @@ func Undo(file string) (report.Report, error) {
 	return log.Report(report.Statistics{}), err
 }
 
+// Vanished returns the paths in the Replaced folder that [Undo] needs but that no longer exist. Undo would still delete
+// whatever was restored in their place, such as a photo in place of its encrypted copy. Files that were replaced in a
+// single step are not listed, because Undo protects those itself.
+func Vanished(file string) (paths []string, err error) {
+	steps, err := readSteps(file)
+	if err != nil {
+		return nil, err
+	}
+
+	created := make(map[string]step)
+	for _, s := range slices.Backward(steps) {
+		if len(s.Kept) == 0 && len(s.Was) == 0 && s.Type != 0 {
+			created[s.fullPath()] = s
+		}
+		if movedAside := len(s.Kept) > 0 && s.Type == 0 && !s.Log; !movedAside {
+			continue
+		}
+		kept := tree.Join(string(s.To), string(s.Kept))
+		if _, err := osfs.Stat(kept); !errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+
+		// The file may simply be back in its place.
+		now, err := osfs.Stat(s.fullPath())
+		restored := created[s.fullPath()]
+		if err != nil || (restored.matches(&now) && now.Inode != s.Old) {
+			paths = append(paths, kept)
+		}
+	}
+	return paths, nil
+}
+
 // readSteps returns the steps in an undo log, or none if the file does not exist.
 func readSteps(file string) ([]step, error) {
 	text, err := osfs.ReadFile(file)

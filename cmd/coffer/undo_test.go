@@ -46,6 +46,21 @@ func TestUndoSurvivesUnwritableDestination(t *testing.T) {
 	p.hasFile("files/letter", "edited")
 }
 
+func TestUndoAfterDeletingReplaced(t *testing.T) {
+	need.Slow(t)
+	for _, attack := range []string{"mv files/album files/album.locked", "rm -r files/album; echo archive >files/album"} {
+		p := withPhotos(t)
+		p.Sh(attack)
+		p.run(exitOK, "restore", "~/files", "--exact")
+		p.Sh("rm -r files/Replaced")
+
+		p.says("Nothing was undone", exitFailed, "restore", "--undo")
+		p.hasAlbum(".")
+		p.run(exitOK, "restore", "--undo", "--force")
+		p.lacksFile("files/album")
+	}
+}
+
 func TestUndoWithReadOnlyState(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Alone(t, "unshare", "--map-user=1000") {

@@ -49,7 +49,7 @@ var (
 	PrintFile      = Action{usage: "coffer restore PATH --to -"}
 	PipeFile       = Action{usage: "coffer restore PATH --to - | PROGRAM"}
 	UndoRestore    = Action{usage: "coffer restore --undo"}
-	UndoEarlier    = Action{usage: "coffer restore --undo --force"}
+	ForceUndo      = Action{usage: "coffer restore --undo --force"}
 	LoadDump       = Action{usage: "coffer load PATH"}
 	LoadDumpOf     = Action{usage: "coffer load PATH --at ID"}
 )

@@ -12,7 +12,12 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/config"
 	"coffer/internal/durable"
+	"coffer/internal/errhint"
+	"coffer/internal/human"
 	"coffer/machine"
 )
 
@@ -25,9 +30,30 @@ func undoFile(m *machine.Machine) string { return filepath.Join(m.Settings.State
 // LastRestore identifies the restore that [Undo] would reverse. It is "" if there is none.
 func LastRestore(m *machine.Machine) string { return restore.UndoID(undoFile(m)) }
 
+// CheckUndo returns an error if the user has deleted files from the Replaced folder since the last restore, so that
+// undoing it could leave neither the old nor the restored files.
+func CheckUndo(m *machine.Machine) error {
+	vanished, err := restore.Vanished(undoFile(m))
+	if err != nil || len(vanished) == 0 {
+		return err
+	}
+
+	_, restored := undoState(m)
+	err = fmt.Errorf("nothing was undone, because files that the restore from %s moved aside are gone, such as %s",
+		human.When(restored, time.Now()), config.FolderName(filepath.FromSlash(vanished[0])))
+	return errhint.Advise(err, advice.Say("If you still have them, put them back and try again.").
+		Do("To undo it without them, which still removes the restored files", action.ForceUndo))
+}
+
 // Undo reverses the last restore. It returns the files that have their old content again, and the files that it did not
-// touch, for example because they have changed since the restore.
-func Undo(m *machine.Machine) (back []string, stay []report.FileError, err error) {
+// touch, for example because they have changed since the restore. Unless force is true, it first calls [CheckUndo].
+func Undo(m *machine.Machine, force bool) (back []string, stay []report.FileError, err error) {
+	if !force {
+		if err := CheckUndo(m); err != nil {
+			return nil, nil, err
+		}
+	}
+
 	// The undo removes files restored from a predecessor machine, so later restores must report them again. Unmark
 	// them first in case it is interrupted.
 	memory := &snapshot.Memory{Dir: m.Settings.StateDir, Log: m.Log}

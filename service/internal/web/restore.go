@@ -133,7 +133,7 @@ func (w *Web) putBack(r *http.Request) (page, error) {
 
 // undo reverses the last restore. If some files cannot be reverted, the error reports the first of them.
 func (w *Web) undo(*http.Request) error {
-	_, stay, err := history.Undo(w.config.Machine())
+	_, stay, err := history.Undo(w.config.Machine(), false)
 	switch {
 	case errors.Is(err, history.ErrNoRestore):
 		return &pageError{

@@ -270,7 +270,7 @@ func (w *Web) undoRewind(r *http.Request) error {
 			advice.Say("Only the last restore can be undone, and only once.")}
 	}
 
-	_, stayed, err := history.Undo(m)
+	_, stayed, err := history.Undo(m, false)
 	if err != nil {
 		return err
 	}
