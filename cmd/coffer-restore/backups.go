@@ -33,6 +33,8 @@ type savedFolder struct {
 
 	all  []choose.Backup // of its machine in repo
 	part choose.Part
+
+	inherited []choose.Backup // of the same source, made by the machine's predecessors with older keys
 }
 
 // unfinished reports whether the folder has no complete backup in the repository.
@@ -213,6 +215,7 @@ func plan(ctx context.Context, list []savedFolder) contents {
 		// A source may have its backups with another key, so the loop below looks at all keys.
 		noBackup := func(g choose.Gap) bool { return g.Kind == report.NoBackup }
 		c.gaps = append(c.gaps, slices.DeleteFunc(chosen.Gaps, noBackup)...)
+		c.gaps = append(c.gaps, s.unrestored(ctx, own)...)
 	}
 
 	// Report the sources of each machine that have no backup with any key.
@@ -222,6 +225,25 @@ func plan(ctx context.Context, list []savedFolder) contents {
 		}
 	}
 	return c
+}
+
+// unrestored warns about files that a previous machine saved with an older key, and that never reached the machine of s.
+// own holds that machine's backups in s.repo. The files are not restored, because the older key may have been stolen.
+func (s savedFolder) unrestored(ctx context.Context, own []choose.Backup) []choose.Gap {
+	if len(s.inherited) == 0 {
+		return nil
+	}
+
+	chosen, err := choose.Choose(ctx, slices.Concat(own, s.inherited), choose.Request{Path: s.part.Path})
+	if err != nil {
+		return []choose.Gap{choose.Unreadable(s.part.Backup, err)}
+	}
+	for i, g := range chosen.Gaps {
+		if slices.Contains(s.inherited, g.Other) {
+			chosen.Gaps[i].Text += ` To get them, install coffer and run "coffer recover".`
+		}
+	}
+	return slices.DeleteFunc(chosen.Gaps, func(g choose.Gap) bool { return g.Kind == report.NoBackup })
 }
 
 // gapTexts returns the warnings about missing or outdated files, without duplicates.
@@ -285,11 +307,12 @@ func addOlderKey(list, older []savedFolder) []savedFolder {
 
 		// Leave s out if a newer key has this folder, unless s is complete and that backup is unfinished or a day
 		// older.
-		replaced := slices.ContainsFunc(list, func(o savedFolder) bool {
+		newer := slices.IndexFunc(list, func(o savedFolder) bool {
 			recentEnough := !o.unfinished() && s.Time.Sub(o.Time) < 24*time.Hour
 			return sameFolder(o) && (s.unfinished() || recentEnough)
 		})
-		if replaced {
+		if newer >= 0 {
+			list[newer].inherit(s.all)
 			continue
 		}
 
@@ -302,4 +325,14 @@ func addOlderKey(list, older []savedFolder) []savedFolder {
 		}
 	}
 	return list
+}
+
+// inherit adds to s.inherited those of the given backups that a previous machine made of the same source.
+func (s *savedFolder) inherit(older []choose.Backup) {
+	for _, b := range older {
+		if b.Source == s.Source && b.History != s.History && s.Continues(b.Snapshot) {
+			b.Top = topDir(s.Snapshot) // see alignedWith
+			s.inherited = append(s.inherited, b)
+		}
+	}
 }

@@ -1268,6 +1268,20 @@ func (w *world) visit(n int) {
 	w.sitAt(w.pc)
 }
 
+// dateSnapshots gives the snapshot files on d their simulated upload times, which a separate process needs in order to
+// tell which of them were stored after a theft.
+func (w *world) dateSnapshots(d *drive) {
+	for _, object := range w.sim.objects() {
+		name, onDisk := strings.CutPrefix(object.name, d.name+"/")
+		if !onDisk || !strings.Contains(name, "/snapshots/") {
+			continue
+		}
+		if file := w.fileOf(d, name); file != "" {
+			w.must(os.Chtimes(file, object.at, object.at))
+		}
+	}
+}
+
 // inherit gives one disk and the paper keys to the heirs, who run coffer-restore. It is a process with the real clock.
 func (w *world) inherit(n int) {
 	d := pick(n, w.drives...)
@@ -1275,6 +1289,9 @@ func (w *world) inherit(n int) {
 		return
 	}
 
+	if w.theft {
+		w.dateSnapshots(d)
+	}
 	to := w.newFolder("inherited")
 	r := reply{name: "coffer-restore"}
 	for _, paper := range slices.Backward(w.papers) {
