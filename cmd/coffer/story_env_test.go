@@ -239,7 +239,10 @@ func (s *simulation) announce(path string) {
 	var interested []*watch
 	s.locked(func() {
 		for w := range s.watches {
-			if _, inside := config.Within(w.folder, path); inside {
+			// Within follows a symlink at path, whereas the kernel notifies the directory that contains the link.
+			_, inside := config.Within(w.folder, path)
+			_, parentInside := config.Within(w.folder, filepath.Dir(path))
+			if inside || parentInside {
 				interested = append(interested, w)
 			}
 		}
