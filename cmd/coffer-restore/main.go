@@ -280,12 +280,32 @@ func sayExceptions(result report.Report) {
 	}
 }
 
+// extraCopyIn returns the destination below root for an additional copy of s. The copy of an enclosing folder may have
+// put a symlink in the way, which could lead anywhere, so in that case root gets a number, as in "Earlier files 2".
+func (s savedFolder) extraCopyIn(root string) string {
+	numbered := root
+	for n := 2; crossesLink(numbered, s.below(numbered)); n++ {
+		numbered = fmt.Sprintf("%s %d", root, n)
+	}
+	return s.below(numbered)
+}
+
+// crossesLink reports whether dir, or one of its parents below root, is a symlink.
+func crossesLink(root, dir string) bool {
+	for ; len(dir) > len(root); dir = filepath.Dir(dir) {
+		if _, err := os.Readlink(dir); err == nil {
+			return true
+		}
+	}
+	return false
+}
+
 // restoreEarlier restores the snapshots from before a suspected ransomware attack or mass deletion. They go into a
 // separate "Earlier files" folder, because the owner may have encrypted or deleted the files on purpose. It returns
 // the number of files that it could not write.
 func restoreEarlier(ctx context.Context, all []earlierState, to string) (failed int, err error) {
 	for _, e := range all {
-		dir := e.of.below(filepath.Join(to, "Earlier files"))
+		dir := e.of.extraCopyIn(filepath.Join(to, "Earlier files"))
 		result, err := e.repo.Restore(ctx, e.Snapshot, restore.Options{To: dir})
 		if err != nil {
 			return failed, fmt.Errorf("restoring the earlier files of %s: %w", e.Source, err)
@@ -313,7 +333,7 @@ func restoreNewer(ctx context.Context, all contents, to string) error {
 
 		// The gap comes from this path, so the later backup covers it.
 		name, _ := later.Inside(s.part.Path)
-		dir := s.below(filepath.Join(to, "Newer files"))
+		dir := s.extraCopyIn(filepath.Join(to, "Newer files"))
 		options := restore.Options{To: dir, Paths: []string{name}, Strip: true}
 		result, err := s.repo.Restore(ctx, later.Snapshot, options)
 		if err != nil {

@@ -287,6 +287,32 @@ func TestNestedFolders(t *testing.T) {
 	}
 }
 
+func TestEarlierFilesStayInDestination(t *testing.T) {
+	disk, home, to := t.TempDir(), t.TempDir(), t.TempDir()
+	sources := []string{filepath.Join(home, "docs"), filepath.Join(home, "docs", "photos")}
+	repo, key := newRepository(t, disk)
+	for _, script := range []string{
+		`mkdir docs big; ln -s "$PWD/big" docs/photos; for i in $(seq 14) kept; do echo $i >docs/$i; echo $i >big/$i; done`,
+		"rm docs/[0-9]* big/[0-9]*",
+	} {
+		testuser.Shell(t, home, script)
+		for _, path := range sources {
+			_, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: path, Path: path, Host: "vm", Sources: sources})
+			testfiles.Must(t, err)
+		}
+	}
+
+	paper := filepath.Join(t.TempDir(), "key")
+	testfiles.Must(t, os.WriteFile(paper, []byte(keyring.PaperText(key)), 0o600))
+	out := testuser.New(t).Must("coffer-restore", "-from", disk, "-paper-key", paper, to)
+	if files, err := os.ReadDir(filepath.Join(home, "big")); err != nil || len(files) != 1 {
+		t.Errorf("the restore has followed the link: %v, %v", files, err)
+	}
+	if got, err := os.ReadFile(filepath.Join(to, "Earlier files 2", "vm", sources[1], "1")); string(got) != "1\n" {
+		t.Errorf("got %q, %v after\n%s", got, err, out)
+	}
+}
+
 // The owner has deleted an album, and nobody knows whether she meant to.
 func TestLostFiles(t *testing.T) {
 	must := func(err error) {
