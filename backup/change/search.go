@@ -185,17 +185,7 @@ func (s *search) beforeFirstSign(earlier []Tree, now Tree) Finding {
 	if !best.LooksEncrypted() {
 		return Finding{}
 	}
-
-	// Bisect for the last snapshot that shows no sign when compared with this sample.
-	for attacked := len(earlier); attacked-clean > 1; {
-		middle := (clean + attacked) / 2
-		summary, err := Compare(s.ctx, best.Before, earlier[middle], s.options)
-		if err == nil && summary.Encrypted == 0 {
-			clean = middle
-		} else {
-			attacked = middle
-		}
-	}
+	clean = s.lastWithoutSign(earlier, clean)
 
 	// That snapshot may have caught the attack on files that the sample lacks, or between overwriting a file and
 	// renaming it. In both cases, its predecessor has more originals.
@@ -211,6 +201,16 @@ func (s *search) beforeFirstSign(earlier []Tree, now Tree) Finding {
 		found.Summary = best.Summary
 	}
 	return found
+}
+
+// lastWithoutSign bisects for the last snapshot in which no file of earlier[base] looks encrypted, and returns its
+// index.
+func (s *search) lastWithoutSign(earlier []Tree, base int) int {
+	later := earlier[base+1:]
+	return base + sort.Search(len(later), func(i int) bool {
+		summary, err := Compare(s.ctx, earlier[base], later[i], s.options)
+		return err != nil || summary.Encrypted > 0
+	})
 }
 
 // mostOriginals samples the earlier snapshots for the one against which the most files in now look encrypted. It
@@ -231,7 +231,12 @@ func (s *search) mostOriginals(earlier []Tree, now Tree) (best Finding, index in
 		try(i)
 	}
 
-	// A slow attack may have started between two samples, of which the older does not have the files yet.
+	// A slow attack may have started between two samples, of which the older does not have all the files yet. The few
+	// files that do look encrypted lead to a time during the attack, and its start lies before that.
+	if best.Visible.Encrypted > 0 && !best.LooksEncrypted() {
+		index = s.lastWithoutSign(earlier, index)
+		best = s.compare(earlier[index], now)
+	}
 	for rising := true; rising && index > 0 && !best.LooksEncrypted(); {
 		rising = try(index - 1)
 	}

@@ -160,6 +160,35 @@ func TestOldSignIsNotPartOfAttack(t *testing.T) {
 	}
 }
 
+// Only one snapshot has all the originals at their new paths. The search must find it however many backups follow.
+func TestSlowAttackOnMovedFiles(t *testing.T) {
+	m := newMachine(t)
+	var history []change.Tree
+	backUp := func() { history = append(history, m.repos[0].Tree(m.backUp())) }
+
+	const files = 10
+	each(letters, 0, files, m.create)
+	for n := range files {
+		m.move(fmt.Sprintf(letters, n), fmt.Sprintf(album, n))
+		backUp()
+	}
+	good := history[len(history)-1]
+	for n := range files {
+		m.encrypt(fmt.Sprintf(album, n))
+		backUp()
+	}
+
+	for later := range 20 {
+		last := len(history) - 1
+		found, err := change.Encrypted(t.Context(), history[:last], history[last], change.Options{})
+		if err != nil || found.Encrypted != files || found.Before.ID != good.ID {
+			t.Errorf("%d backups after the attack: got %+v, %v", later, found.Counts, err)
+		}
+		m.create(fmt.Sprint("files/work/", later))
+		backUp()
+	}
+}
+
 func TestCompareCounts(t *testing.T) {
 	m, first := furnished(t)
 	each("files/new/%d", 0, 1, m.create)
