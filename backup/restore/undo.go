@@ -264,7 +264,7 @@ func Undo(file string) (report.Report, error) {
 	return log.Report(report.Statistics{}), err
 }
 
-// Vanished returns the paths in the Replaced folder that [Undo] needs but that no longer exist. Undo would still delete
+// Vanished returns the paths in the Replaced folder that [Undo] needs but can no longer reach. Undo would still delete
 // whatever was restored in their place, such as a photo in place of its encrypted copy. Files that were replaced in a
 // single step are not listed, because Undo protects those itself.
 func Vanished(file string) (paths []string, err error) {
@@ -282,7 +282,12 @@ func Vanished(file string) (paths []string, err error) {
 			continue
 		}
 		kept := tree.Join(string(s.To), string(s.Kept))
-		if _, err := osfs.Stat(kept); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := osfs.Stat(kept); err == nil {
+			continue
+		}
+
+		// Undo itself reports a destination that is gone, for example on an unplugged disk.
+		if _, err := osfs.Stat(string(s.To)); err != nil {
 			continue
 		}
 

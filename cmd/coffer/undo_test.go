@@ -61,6 +61,24 @@ func TestUndoAfterDeletingReplaced(t *testing.T) {
 	}
 }
 
+func TestUndoWithUnreadableReplaced(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Alone(t, testuser.NotRoot...) {
+		return
+	}
+	p := withPhotos(t)
+	p.Sh("mv files/album files/album.locked")
+	p.run(exitOK, "restore", "~/files", "--exact")
+
+	p.Sh("chmod 0 files/Replaced")
+	p.says("Nothing was undone", exitFailed, "restore", "--undo")
+	p.hasAlbum(".")
+
+	p.Sh("chmod 700 files/Replaced")
+	p.run(exitOK, "restore", "--undo")
+	p.lacksFile("files/album")
+}
+
 func TestUndoWithReadOnlyState(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Alone(t, "unshare", "--map-user=1000") {

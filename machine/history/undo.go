@@ -39,7 +39,8 @@ func CheckUndo(m *machine.Machine) error {
 	}
 
 	_, restored := undoState(m)
-	err = fmt.Errorf("nothing was undone, because files that the restore from %s moved aside are gone, such as %s",
+	err = fmt.Errorf("nothing was undone, because files that the restore from %s moved aside "+
+		"are gone or unreadable, such as %s",
 		human.When(restored, time.Now()), config.FolderName(filepath.FromSlash(vanished[0])))
 	return errhint.Advise(err, advice.Say("If you still have them, put them back and try again.").
 		Do("To undo it without them, which still removes the restored files", action.ForceUndo))
