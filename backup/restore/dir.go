@@ -61,7 +61,7 @@ func (r *restorer) makeDir(up *outDir, e *tree.Entry, rel string, keepAttributes
 		return nil
 	}
 	if err != nil {
-		r.log.Failed(d.path, fmt.Errorf("creating the directory: %w", err))
+		r.log.Failed(d.path, fmt.Errorf("opening or creating the directory: %w", err))
 		return nil
 	}
 

@@ -306,7 +306,8 @@ func (h *History) missingGaps(s *survey, parts []Part, o RestoreOptions) []repor
 		if o.To == "" {
 			where := filepath.FromSlash(c.Path)
 			restore := h.restoreFrom(action.RestoreBackup, o, where, partOf(parts, where).Backup.ID)
-			gap.Hint = advice.Do("Get a complete copy from that time", restore.With(action.To("DIR")))
+			gap.Hint = advice.Do("Get a complete copy from that time", restore.With(action.To("DIR"))).
+				Say("The copy lacks later changes, so swap it in only if what you have now no longer works.")
 		}
 		gaps = append(gaps, gap)
 	}
