@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"sync/atomic"
 	"testing"
 
@@ -54,7 +55,9 @@ func TestRecoverPage(t *testing.T) {
 	m.Sh("sed -i 's/SIM card:/& 1948/' docs/For*/Letter.txt")
 	m.coffer("backup")
 	m.Sh("head -c 3M /dev/urandom >docs/Recipes/damaged.pdf; find PHOTOS/repo/*/packs -type f >before")
-	m.coffer("backup")
+	m.Sh("chmod 0 docs/Pictures/IMG_3.jpg")
+	m.Shows(3, "IMG_3.jpg", "env", slices.Concat(testuser.NotRoot, []string{m.Path("usr/bin/coffer"), "backup"})...)
+	m.Sh("chmod 644 docs/Pictures/IMG_3.jpg")
 	m.Sh("cp -r PHOTOS/repo intact; rm -r intact/*/parity")
 
 	// damaged.pdf is beyond repair. Parity must repair the damage to all other objects.
@@ -175,6 +178,7 @@ func TestRecoverPage(t *testing.T) {
 	press("Search", "")
 	sees("1 result for")
 	press("Save", "Pictures › IMG_3.jpg")
+	sees("out of date: IMG_3.jpg.")
 	saved("IMG_3.jpg", "cmp IMG_3.jpg ../docs/Pictures/IMG_3.jpg")
 
 	press("All folders and files", "")
@@ -186,6 +190,7 @@ func TestRecoverPage(t *testing.T) {
 	press("Save everything", "")
 	sees("docs/Recipes/damaged.pdf cannot be read")
 	sees("Left out: 2 shortcuts")
+	sees("out of date: IMG_3.jpg.")
 	saved("Wedding.mp4", "cmp Wedding.mp4 ../docs/Pictures/Wedding.mp4")
 	saved("docs, part 1.zip", "python3 -m zipfile -e *1.zip .")
 	saved("docs, part 2.zip", `python3 -m zipfile -e *2.zip .; rm docs/Recipes/_img*; diff -r -x '<img*' -x link -x Wedding.mp4 -x damaged.pdf docs ../docs; test -z "$(find . -name 'damaged*')"`)
