@@ -305,14 +305,19 @@ func (a *App) putBack(
 	if err != nil {
 		return filesBack{}, err
 	}
+
+	// Only the date tells the user that they have plugged in an outdated disk.
+	files, bytes, last := h.Main.Newest()
+	contents := fmt.Sprintf("The backup has %s (%s), last saved %s.",
+		human.Count(files, "file"), human.Size(bytes), shownTime(last))
 	if f.asks {
-		files, bytes, last := h.Main.Newest()
-		yes, err := a.yes(ctx, fmt.Sprintf("Put your files back now?\nThe backup has %s (%s), last saved %s. "+
-			"If a different file is in the way, coffer moves it to the folder \"Replaced\".",
-			human.Count(files, "file"), human.Size(bytes), shownTime(last)))
+		yes, err := a.yes(ctx, "Put your files back now?\n"+contents+
+			` If a different file is in the way, coffer moves it to the folder "Replaced".`)
 		if err != nil || !yes {
 			return filesBack{postponed: true}, err
 		}
+	} else {
+		a.note("%s", contents)
 	}
 
 	times, err := a.askForEarlierTimes(ctx, h, f)
