@@ -751,7 +751,7 @@ func TestRecoverMovedTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := newPerson(t)
-	other.run(exitOK, "recover", "--yes", "--target", p.path("moved"), "--paper-key", p.home+".key")
+	other.says("last saved", exitOK, "recover", "--yes", "--target", p.path("moved"), "--paper-key", p.home+".key")
 	other.sees("target  folder  "+p.path("moved"), "target")
 }
 
@@ -1200,6 +1200,27 @@ func TestMount(t *testing.T) {
 	testuser.Shell(t, dir, `diff -r --no-dereference latest/files `+p.path("files")+`
 		test latest/files/a -ef latest/files/hard
 		test "$(cat ./~/*/files/soft | sort | xargs)" = "one two two"`)
+}
+
+func TestMountWarnsAboutStaleFile(t *testing.T) {
+	need.Slow(t)
+	need.FUSE(t)
+	need.Programs(t, "fusermount3")
+	if !testuser.Alone(t, testuser.NotRoot...) {
+		return
+	}
+	p, dir := ready(t), t.TempDir()
+	p.write("letter", "first")
+	p.run(exitOK, "backup")
+	p.Sh("echo second >letter; chmod 0 letter")
+	p.run(exitIncomplete, "backup")
+
+	s := p.types("mount", dir)
+	s.Reads("Ctrl-C unmounts them")
+	defer s.Ends(exitOK)
+	defer s.Interrupts()
+	testuser.Shell(t, dir, `test "$(cat latest/letter)" = first`)
+	s.Reads("letter was changing or unreadable")
 }
 
 // If an import could not read a file, the next import says so again, and how to repeat it.

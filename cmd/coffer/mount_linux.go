@@ -150,7 +150,7 @@ func (a *cli) serveFUSE(ctx context.Context, own *history.History, dir string) (
 		EntryTimeout: &forever, AttrTimeout: &forever, NullPermissions: true,
 		OnAdd: func(ctx context.Context) {
 			for _, b := range backups {
-				top := &entryNode{report: a.printError, child: b.repo.Top(b.Snapshot), snapshot: b.ID}
+				top := &entryNode{report: a.printError, note: a.note, child: b.repo.Top(b.Snapshot), snapshot: b.ID}
 				root.addBackup(ctx, b.Snapshot, top, b.latest)
 			}
 		},

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 
 	"github.com/hanwen/go-fuse/v2/fs"
@@ -81,6 +82,8 @@ func (n *folderNode) addBackup(ctx context.Context, s *snapshot.Snapshot, top *e
 type entryNode struct {
 	fs.Inode
 	report   reporter
+	note     func(format string, args ...any)
+	warned   sync.Once
 	child    *snapshot.Child
 	snapshot string
 }
@@ -177,7 +180,7 @@ func (n *entryNode) Lookup(ctx context.Context, name string, out *fuse.EntryOut)
 	if err != nil {
 		return nil, n.report.errno(err)
 	}
-	child := &entryNode{report: n.report, child: e, snapshot: n.snapshot}
+	child := &entryNode{report: n.report, note: n.note, child: e, snapshot: n.snapshot}
 	return child.add(ctx, &n.Inode, out), 0
 }
 
@@ -226,6 +229,10 @@ func (n *entryNode) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint
 	if err != nil {
 		return nil, 0, n.report.errno(err)
 	}
+	if n.child.Changed {
+		n.warned.Do(func() { n.note("! %s", report.UnstableNotes(n.Path(nil))[0].Text) })
+	}
+
 	// A snapshot never changes.
 	return &fileHandle{n.report, f}, fuse.FOPEN_KEEP_CACHE, 0
 }
