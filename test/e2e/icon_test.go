@@ -52,7 +52,9 @@ func newLaptop(t *testing.T, device string) *laptop {
 		Rewrite:       func(*httputil.ProxyRequest) {},
 		Transport:     &http.Transport{DialContext: b.dialAsAlice, DisableKeepAlives: true},
 		FlushInterval: -1,
-		ErrorHandler:  func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) },
+
+		// A closed port sends no reply. The page would take a 502 to mean that another program has taken the port.
+		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) },
 	})
 	t.Cleanup(proxy.Close)
 	browser := browse(t, chromedp.ProxyServer(proxy.URL), chromedp.Flag("proxy-bypass-list", "<-loopback>"))
