@@ -231,14 +231,18 @@ func (s *search) mostOriginals(earlier []Tree, now Tree) (best Finding, index in
 		try(i)
 	}
 
-	// A slow attack may have started between two samples, of which the older does not have all the files yet. The few
-	// files that do look encrypted lead to a time during the attack, and its start lies before that.
+	// A slow attack may have started between two samples, of which the older does not have all the files yet. If the
+	// best sample is the newer one, the start lies before it. If it is the older one, its files lead into the attack.
+	walkBack := func() {
+		for rising := true; rising && index > 0 && !best.LooksEncrypted(); {
+			rising = try(index - 1)
+		}
+	}
+	walkBack()
 	if best.Visible.Encrypted > 0 && !best.LooksEncrypted() {
 		index = s.lastWithoutSign(earlier, index)
 		best = s.compare(earlier[index], now)
-	}
-	for rising := true; rising && index > 0 && !best.LooksEncrypted(); {
-		rising = try(index - 1)
+		walkBack()
 	}
 	return best, index
 }
