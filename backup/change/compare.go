@@ -217,8 +217,8 @@ func (c *comparison) enter(parent place, old, fresh *tree.Entry) place {
 		return at
 	}
 
-	unmounted := old.Flags&tree.Mounted != 0 && (!isDir(fresh) || fresh.Flags&tree.Mounted == 0)
-	if unmounted && !c.MountsMayGo {
+	hasDisk := isDir(fresh) && fresh.Flags&tree.Mounted != 0 && !slices.Contains(c.fresh.Unmounted, at.path)
+	if old.Flags&tree.Mounted != 0 && !hasDisk && !c.MountsMayGo {
 		at.offline = cmp.Or(at.offline, at.path)
 	}
 

@@ -41,11 +41,13 @@ func (h *History) checkPart(ctx context.Context, p Part) (c check) {
 	now := p.Repo().Tree(p.Backup)
 	all := h.trees(withoutOfflineCopies(h.backups()), p.Backup.Source)
 	earlier := change.Window(all, now, change.Lookback)
-	if len(earlier) == 0 {
-		return c
-	}
 
-	excluded := h.leftOutOf(ctx, earlier[len(earlier)-1].Snapshot, p.Backup)
+	// Even if nothing has changed for a month, a disk may have been missing for longer.
+	previous := p.Backup
+	if len(earlier) > 0 {
+		previous = earlier[len(earlier)-1].Snapshot
+	}
+	excluded := h.leftOutOf(ctx, previous, p.Backup)
 	o := change.Options{
 		Folder:  p.Inside,
 		LeftOut: func(name string, size int64) bool { return p.Skips(name, true) || excluded(name, size) },
