@@ -3,6 +3,7 @@ package change_test
 import (
 	"errors"
 	"os"
+	"slices"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -52,6 +53,33 @@ func TestNewRepositoryMissesDisk(t *testing.T) {
 	each("files/disk/%d", 0, 3, m.create)
 	if _, rep := m.backUpTo(second); len(rep.Failed) > 0 {
 		t.Errorf("after the disk is back, the backup reports %v", rep.Failed)
+	}
+}
+
+// The only target within reach has never had the disk's files, so its snapshot is the only sign that they exist.
+func TestNewMachineInheritsMissingDisk(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	m := newMachine(t)
+	m.create("files/disk/.DS_Store")
+	m.mount("files/disk")
+	m.create("files/disk/photo")
+	m.backUp()
+	m.unmount("files/disk")
+	last, _ := m.backUpTo(m.addTarget())
+
+	m.repos = m.repos[1:]
+	m.replace(last)
+	m.create("files/disk/.DS_Store")
+	if s := m.backUp(); !slices.Equal(s.Unmounted, []string{"/disk"}) {
+		t.Errorf("the new machine misses %q, want /disk", s.Unmounted)
+	}
+
+	m.create("files/disk/photo")
+	if s := m.backUp(); s.Partial {
+		t.Errorf("after the photo is back, the new machine still misses %q", s.Unmounted)
 	}
 }
 

@@ -96,14 +96,22 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 		return o
 	}
 
+	o.absences = r.Absences
+	if journalIsNew := r.Previous == nil || r.Previous.History != s.History; journalIsNew && !w.options.MountsMayGo {
+		// The snapshot says which disks were missing, but not how many files they had.
+		for _, dir := range o.Previous.Unmounted {
+			o.addAbsences(ctx, w, o.previous, Unreachable{Folder: dir, Files: 1})
+		}
+	}
+	o.absences = w.stillAbsent(ctx, o.absences, o.now)
+
 	// The files of an earlier machine may never have been here, so their absence is not a deletion.
 	if o.Previous.History != s.History {
 		if recovered := !s.Seen.Before(o.previous.Order()); recovered {
-			o.addAbsences(ctx, w, w.emptyMountPoints(ctx, o))
+			o.addAbsences(ctx, w, o.now, w.emptyMountPoints(ctx, o)...)
 		}
 		return o
 	}
-	o.absences = w.stillAbsent(ctx, r.Absences, o.now)
 	o.overtaken = o.previous.Order().After(s.Order())
 	if o.overtaken {
 		return o
@@ -117,7 +125,7 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 	w.warn(err)
 	sameKey := o.previous.key == o.now.key
 	o.Differs = !o.previous.Same(o.now) && (sameKey || err != nil || o.step.Differs())
-	o.addAbsences(ctx, w, o.step.Unreachable)
+	o.addAbsences(ctx, w, o.now, o.step.Unreachable...)
 
 	// Any sign of encryption triggers a search of the history, to catch attacks spread over many backups. So does an
 	// alert left open by 1.0.0-rc.1.
@@ -228,15 +236,15 @@ func (w *Watch) emptyMountPoints(ctx context.Context, o *Observation) []Unreacha
 	})
 }
 
-// addAbsences records in o the directories whose disk has gone missing since the previous backup.
-func (o *Observation) addAbsences(ctx context.Context, w *Watch, dirs []Unreachable) {
+// addAbsences records in o the directories whose disk was missing when the snapshot t was made.
+func (o *Observation) addAbsences(ctx context.Context, w *Watch, t Tree, dirs ...Unreachable) {
 	for _, u := range dirs {
 		if slices.ContainsFunc(o.absences, func(a absence) bool { return a.Folder == u.Folder }) {
 			continue
 		}
 
 		a := absence{Folder: u.Folder, Before: refOf(o.Previous), Enough: uint64(u.Files+1) / 2}
-		dir, err := o.now.folder(ctx, u.Folder)
+		dir, err := t.folder(ctx, u.Folder)
 		w.warn(err)
 		if dir != nil {
 			a.Enough += dir.Count
@@ -279,7 +287,8 @@ func (w *Watch) Record(ctx context.Context, o *Observation, saved *snapshot.Snap
 	}
 
 	for _, a := range o.absences {
-		text := fmt.Sprintf("is missing files from a disk that is not mounted; the backup from %s has them.", when(a.Before.Time))
+		text := fmt.Sprintf("is missing files from a disk that is not mounted; they were last saved %s or earlier.",
+			when(a.Before.Time))
 		result.Failed = append(result.Failed, report.FileError{
 			Path:  path.Join(saved.Path, a.Folder),
 			Err:   text,

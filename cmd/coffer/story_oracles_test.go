@@ -647,7 +647,7 @@ func (w *world) judgeStatus(quiet time.Duration) (good bool) {
 	if fault := w.lastingFault(); quiet >= lastingFault && fault != "" && sign != "!" {
 		w.complain("a lasting fault is not bad", "%s, but the status is: %s %s", fault, sign, st.Headline)
 	}
-	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.cardAway {
+	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.lacksCard() {
 		w.complain("status is pending without a cause", "%s %s", sign, st.Headline)
 	}
 	if sign == "✓" {
@@ -677,7 +677,7 @@ func (w *world) judgeLetter(letter string) {
 	}
 
 	sign := st.Headline.Sign()
-	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.cardAway {
+	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.lacksCard() {
 		w.complain("a busy file makes the status pending", "%s %s", sign, st.Headline)
 	}
 }
@@ -774,7 +774,7 @@ func (w *world) explainsProblem(p daemon.Problem) bool {
 	case "sheet":
 		return w.explainsMissingSheet()
 	case "unreadable":
-		return w.cardAway || w.cardWasAway() && w.anyDrive((*drive).faulty)
+		return w.lacksCard() || w.cardWasAway() && w.anyDrive((*drive).faulty)
 	case "damage":
 		return w.drive(p.Target).damaged
 	case "deleted":

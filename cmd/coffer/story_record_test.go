@@ -111,7 +111,7 @@ func (w *world) endCauses(d *drive, folder string, isNew bool) {
 		w.interruptedUntil = time.Now()
 	}
 	d.causes = slices.DeleteFunc(slices.Clone(d.causes), func(c openCause) bool {
-		lasts := c.cause == missingCard && w.cardAway || c.cause == twinBackup && !isNew
+		lasts := c.cause == missingCard && w.lacksCard() || c.cause == twinBackup && !isNew
 		return c.folder == folder && !lasts
 	})
 }
@@ -125,6 +125,12 @@ func (w *world) hasCause(c cause) bool {
 func (w *world) interrupted() bool { return w.hasCause(interruption) }
 func (w *world) twin() bool        { return w.hasCause(twinBackup) }
 func (w *world) cardWasAway() bool { return w.cardAway || w.hasCause(missingCard) }
+
+// lacksCard reports whether the card is away, or was away and its photo has not reached the present machine since.
+func (w *world) lacksCard() bool {
+	_, err := os.Stat(filepath.Join(w.pc.home, cardPhoto))
+	return w.cardAway || w.hasCause(missingCard) && err != nil
+}
 
 // wasInterrupted reports whether the newest backup before a time may be a checkpoint.
 func (w *world) wasInterrupted(before time.Time) bool {
