@@ -126,10 +126,10 @@ func (w *world) interrupted() bool { return w.hasCause(interruption) }
 func (w *world) twin() bool        { return w.hasCause(twinBackup) }
 func (w *world) cardWasAway() bool { return w.cardAway || w.hasCause(missingCard) }
 
-// lacksCard reports whether the card is away, or was away and its photo has not reached the present machine since.
+// lacksCard reports whether the card is away, or was away and its photo has not reached the new machine.
 func (w *world) lacksCard() bool {
 	_, err := os.Stat(filepath.Join(w.pc.home, cardPhoto))
-	return w.cardAway || w.hasCause(missingCard) && err != nil
+	return w.cardAway || w.retired != nil && w.hasCause(missingCard) && err != nil
 }
 
 // wasInterrupted reports whether the newest backup before a time may be a checkpoint.
