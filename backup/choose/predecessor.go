@@ -47,6 +47,7 @@ func (c *chooser) notePredecessorsOf(ctx context.Context, p Part, source string,
 	earlier := slices.DeleteFunc(slices.Clone(c.all), func(b Backup) bool {
 		return b.Source != source || b.Incomplete || !current.after(b)
 	})
+	nextSeen := current.Seen
 	for successor := current; !successor.DeclinesPredecessors(); {
 		earlier = slices.DeleteFunc(earlier, func(b Backup) bool { return b.History == successor.History })
 		if len(earlier) == 0 {
@@ -54,12 +55,19 @@ func (c *chooser) notePredecessorsOf(ctx context.Context, p Part, source string,
 		}
 
 		last := earlier[0]
-		seen := successor.Seen
+		snapshots := madeBy(earlier, last.History)
+		seen := nextSeen
 		successor = last
+
+		// If a machine's snapshots are neither restored nor within reach, its predecessor's are the next best.
+		online := slices.ContainsFunc(snapshots, func(b Backup) bool { return b.Offline == "" })
+		if online || last.Seen.Before(seen) {
+			nextSeen = last.Seen
+		}
 		if c.savedSeparately(p.Backup.Source, last) {
 			continue
 		}
-		c.noteUnrestored(ctx, p, madeBy(earlier, last.History), seen)
+		c.noteUnrestored(ctx, p, snapshots, seen)
 
 		// The successor may have restored the entries that last carried over, and saved them as its own.
 		if last.Offline == "" {
