@@ -302,7 +302,7 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 		followed[command[1]] = true
 
 		// This advice only offers a second copy, in a folder that the user has to name.
-		if strings.HasSuffix(gaps[i].Hint.String(), " --to DIR") {
+		if strings.Contains(gaps[i].Hint.String(), " --to DIR") {
 			continue
 		}
 
