@@ -24,6 +24,9 @@ type backupRecord struct {
 	Saved    time.Time `json:"saved,omitzero"` // when the last successful backup began
 	Snapshot string    `json:"snapshot,omitempty"`
 
+	// Clock is [Daemon.clock] at the time Saved. It is nil for a backup by a command or by 1.0.0-rc.1.
+	Clock *time.Duration `json:"clock,omitempty"`
+
 	// Listed means that Snapshot was in the listing after the backup. It is false if the listing cannot be stored.
 	Listed bool `json:"listed,omitempty"`
 
@@ -36,6 +39,14 @@ type backupRecord struct {
 	Busy       report.Busy `json:"busy,omitzero"`        // the busy database with the oldest version
 
 	failed
+}
+
+// after reports whether r describes a later backup than other, even if the wall clock was set back between the two.
+func (r *backupRecord) after(other backupRecord) bool {
+	if r.Clock != nil && other.Clock != nil {
+		return *r.Clock > *other.Clock
+	}
+	return r.Saved.After(other.Saved)
 }
 
 // contents is the format of the state file, which is always rewritten as a whole.

@@ -212,9 +212,12 @@ func (f *folder) status(jobs []*job) FolderStatus {
 	f.mu.Lock()
 	s.Watch, s.afterError = f.watch, f.afterError
 	f.mu.Unlock()
+
+	var newest backupRecord
 	for _, j := range jobs {
 		j.mu.Lock()
-		if r := j.record; j.folder == f && r.Saved.After(s.Saved) {
+		if r := j.record; j.folder == f && r.after(newest) {
+			newest = r
 			s.Saved = r.Saved
 			s.Files = r.Files
 			s.Bytes = r.Bytes
