@@ -78,6 +78,10 @@ func (w *storyWorld) judgeRun(p *storyPhone, made *export, got outcome) {
 	wrongDrive := p.config.Drive != w.drive
 	wrongAccount := p.config.Account != w.account
 	deleted := p.term < w.firstTerm
+
+	// A drive that has returned to an older state may list a password that the user has removed from the vault since.
+	missesPassword := w.rolledBack && w.password == "" && got.err != nil &&
+		strings.Contains(got.err.Error(), "no vault server confirmed its password")
 	expectCause("Run", got.err, map[Code]bool{
 		ErrCanceled: got.interrupted,
 		ErrOffline:  got.interrupted,
@@ -85,9 +89,10 @@ func (w *storyWorld) judgeRun(p *storyPhone, made *export, got outcome) {
 		ErrMoved:    p.term < w.terms || wrongAccount || w.unordered(),
 		ErrDamaged:  w.rolledBack || p.pending != nil && (got.late || w.lacking),
 		ErrNoTries:  w.wrongTries >= MaxTries,
+		ErrFailed:   missesPassword,
 	})
 	w.lacking = w.lacking || p.pending != nil && (got.late || w.rolledBack) && got.err != nil
-	if codeOfResult(got.err) == ErrNoTries {
+	if codeOfResult(got.err) == ErrNoTries || missesPassword {
 		// The backup is stored.
 		got.err = nil
 	}

@@ -168,7 +168,8 @@ func (c *call) checkVault(ctx context.Context) error {
 
 	password := report.Password
 	if password == nil {
-		return fmt.Errorf("%w: the backup is stored, but no vault server confirmed its password", ErrFailed)
+		return fmt.Errorf("%w: the backup is stored, but no vault server confirmed its password; "+
+			"if this persists, call SetPassword or RemovePassword", ErrFailed)
 	}
 	c.recordPassword(password)
 	if err := c.save(); err != nil {
