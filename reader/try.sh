@@ -170,7 +170,7 @@ try_planted_library() {
 	mkdir -p "$work/restore/cbor2"
 	cp "$here/reader.py" "$work/restore"
 	echo 'raise SystemExit("planted")' >"$work/restore/cbor2/__init__.py"
-	refuses "Reads the backups" "${PYTHON:-/usr/bin/python3}" -B "$work/restore/reader.py"
+	refuses "reader.py restore" "${PYTHON:-/usr/bin/python3}" -B "$work/restore/reader.py"
 	ok "a library next to the reader is not loaded"
 }
 
