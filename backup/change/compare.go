@@ -26,6 +26,9 @@ type Options struct {
 
 	onlySigns bool // skip the work that only makes the number of deleted files exact
 
+	// countUnsaved counts a missing disk's files as unreachable even if the older snapshot has only their names.
+	countUnsaved bool
+
 	// hides reports whether a directory has lost entries because a disk of its pool is missing. It may be nil.
 	hides func(path string, old *tree.Entry) bool
 }
@@ -125,6 +128,9 @@ func (c *comparison) walk(ctx context.Context, at place, old, fresh *tree.Entry)
 		// The backup itself reports files that it cannot read.
 		if after != nil && after.Flags&tree.Missing != 0 {
 			continue
+		}
+		if c.countUnsaved && at.offline != "" && after == nil && before.Flags&tree.Missing != 0 {
+			dir.gone = append(dir.gone, file{name: before.Name})
 		}
 		c.compareFiles(dir, asFile(before), asFile(after))
 		if !isDir(before) && !isDir(after) {

@@ -83,6 +83,37 @@ func TestNewMachineInheritsMissingDisk(t *testing.T) {
 	}
 }
 
+func TestNewMachineKeepsSnapshotWithMissingDisk(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	m := newMachine(t)
+	m.create("files/letter")
+	m.mount("files/disk")
+	each("files/disk/%d", 0, 6, m.create)
+	first := m.backUp()
+	m.unmount("files/disk")
+	last, _ := m.backUpTo(m.addTarget())
+
+	m.replace(last)
+
+	// A recovery caches the snapshots that it compares.
+	_, err := m.repos[0].Snapshots(t.Context())
+	m.check(err)
+	_, err = change.Compare(t.Context(), m.repos[0].Tree(first), m.repos[1].Tree(last), change.Options{})
+	m.check(err)
+
+	m.create("files/letter")
+	m.create("files/disk/.DS_Store")
+	if s, _ := m.backUpTo(m.repos[1]); !slices.Equal(s.Unmounted, []string{"/disk"}) {
+		t.Errorf("the new machine misses %q, want /disk", s.Unmounted)
+	}
+	if needed := m.record().Needed(m.now); len(needed) != 1 || needed[0].ID != first.ID {
+		t.Errorf("the snapshots to keep are %v, want %s", needed, first.ID)
+	}
+}
+
 func TestNewRepositoryRefusesBareMountPoint(t *testing.T) {
 	if !testuser.Alone(t) {
 		return

@@ -90,6 +90,12 @@ func Unmounted(ctx context.Context, all []Tree, now Tree, o Options) (Finding, e
 	o.MountsMayGo = false
 	withEveryDisk := slices.DeleteFunc(slices.Clone(all), func(t Tree) bool { return len(t.Unmounted) > 0 })
 	found, err := Deleted(ctx, Window(withEveryDisk, now, 0), now, o)
+
+	// A partial snapshot may only have carried the disk over, from a copy that lacked the files.
+	if len(found.Unreachable) == 0 && err == nil {
+		complete := slices.DeleteFunc(withEveryDisk, func(t Tree) bool { return t.Partial })
+		found, err = Deleted(ctx, Window(complete, now, 0), now, o)
+	}
 	if len(found.Unreachable) == 0 {
 		return Finding{}, err
 	}
@@ -209,6 +215,7 @@ func (s *search) lastWithoutSign(earlier []Tree, base int) int {
 	later := earlier[base+1:]
 	return base + sort.Search(len(later), func(i int) bool {
 		summary, err := Compare(s.ctx, earlier[base], later[i], s.options)
+		s.err = cmp.Or(s.err, err)
 		return err != nil || summary.Encrypted > 0
 	})
 }

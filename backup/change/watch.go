@@ -39,6 +39,8 @@ type Watch struct {
 
 // NewWatch returns a Watch that looks for mass deletions and ransomware during one backup run to repo.
 func NewWatch(m Machine, repo *snapshot.Catalog, run *snapshot.Publisher, o Options) *Watch {
+	// A file that the previous backup's target has lost may still be at another target.
+	o.countUnsaved = true
 	return &Watch{journal: m.Journal, options: o, repo: repo, run: run, others: sync.OnceValue(m.Others)}
 }
 
@@ -98,17 +100,14 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 
 	o.absences = r.Absences
 	if journalIsNew := r.Previous == nil || r.Previous.History != s.History; journalIsNew && !w.options.MountsMayGo {
-		// The snapshot says which disks were missing, but not how many files they had.
-		for _, dir := range o.Previous.Unmounted {
-			o.addAbsences(ctx, w, o.previous, Unreachable{Folder: dir, Files: 1})
-		}
+		w.inheritAbsences(ctx, o)
 	}
 	o.absences = w.stillAbsent(ctx, o.absences, o.now)
 
 	// The files of an earlier machine may never have been here, so their absence is not a deletion.
 	if o.Previous.History != s.History {
 		if recovered := !s.Seen.Before(o.previous.Order()); recovered {
-			o.addAbsences(ctx, w, o.now, w.emptyMountPoints(ctx, o)...)
+			w.addAbsences(ctx, o, o.previous, o.now, w.emptyMountPoints(ctx, o)...)
 		}
 		return o
 	}
@@ -125,7 +124,7 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 	w.warn(err)
 	sameKey := o.previous.key == o.now.key
 	o.Differs = !o.previous.Same(o.now) && (sameKey || err != nil || o.step.Differs())
-	o.addAbsences(ctx, w, o.now, o.step.Unreachable...)
+	w.addAbsences(ctx, o, o.previous, o.now, o.step.Unreachable...)
 
 	// Any sign of encryption triggers a search of the history, to catch attacks spread over many backups. So does an
 	// alert left open by 1.0.0-rc.1.
@@ -236,15 +235,35 @@ func (w *Watch) emptyMountPoints(ctx context.Context, o *Observation) []Unreacha
 	})
 }
 
-// addAbsences records in o the directories whose disk was missing when the snapshot t was made.
-func (o *Observation) addAbsences(ctx context.Context, w *Watch, t Tree, dirs ...Unreachable) {
+// inheritAbsences records in o the disks that were missing from the previous snapshot. A new machine needs this,
+// because its journal is empty.
+func (w *Watch) inheritAbsences(ctx context.Context, o *Observation) {
+	if len(o.Previous.Unmounted) == 0 {
+		return
+	}
+
+	found, err := Unmounted(ctx, w.everywhere(ctx, o.now.Source), o.previous, Options{})
+	w.warn(err)
+	for _, dir := range o.Previous.Unmounted {
+		if i := slices.IndexFunc(found.Unreachable, func(u Unreachable) bool { return u.Folder == dir }); i >= 0 {
+			w.addAbsences(ctx, o, found.Before, o.previous, found.Unreachable[i])
+			continue
+		}
+
+		// No known snapshot has the disk's files, so their number is unknown.
+		w.addAbsences(ctx, o, o.previous, o.previous, Unreachable{Folder: dir, Files: 1})
+	}
+}
+
+// addAbsences records in o the directories whose disk went missing between two snapshots.
+func (w *Watch) addAbsences(ctx context.Context, o *Observation, before, after Tree, dirs ...Unreachable) {
 	for _, u := range dirs {
 		if slices.ContainsFunc(o.absences, func(a absence) bool { return a.Folder == u.Folder }) {
 			continue
 		}
 
-		a := absence{Folder: u.Folder, Before: refOf(o.Previous), Enough: uint64(u.Files+1) / 2}
-		dir, err := t.folder(ctx, u.Folder)
+		a := absence{Folder: u.Folder, Before: refOf(before.Snapshot), Enough: uint64(u.Files+1) / 2}
+		dir, err := after.folder(ctx, u.Folder)
 		w.warn(err)
 		if dir != nil {
 			a.Enough += dir.Count
