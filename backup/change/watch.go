@@ -242,7 +242,7 @@ func (w *Watch) inheritAbsences(ctx context.Context, o *Observation) {
 		return
 	}
 
-	found, err := Unmounted(ctx, w.everywhere(ctx, o.now.Source), o.previous, Options{})
+	found, err := Unmounted(ctx, w.everywhere(ctx, o.now.Source), o.previous, Options{LeftOut: w.options.LeftOut})
 	w.warn(err)
 	for _, dir := range o.Previous.Unmounted {
 		if i := slices.IndexFunc(found.Unreachable, func(u Unreachable) bool { return u.Folder == dir }); i >= 0 {
