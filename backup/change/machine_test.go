@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -50,6 +52,16 @@ type target struct {
 type counted struct {
 	*testbackend.Memory
 	reads atomic.Int64
+	onPut func(name string) // may be nil
+}
+
+func (c *counted) Put(
+	ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions,
+) (upstream.Info, error) {
+	if c.onPut != nil {
+		c.onPut(name)
+	}
+	return c.Memory.Put(ctx, name, body, size, o)
 }
 
 func (c *counted) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
@@ -198,6 +210,40 @@ func (m *machine) backUpTo(to *target) (*snapshot.Snapshot, report.Report) {
 	m.check(err)
 	m.notices = append(m.notices, rep.Notices...)
 	return s, rep
+}
+
+// startBackup runs a backup until it is about to write an object of the given kind, such as "packs". The returned
+// function lets it finish.
+func (m *machine) startBackup(to *target, kind string) (finish func() *snapshot.Snapshot) {
+	paused, resume := make(chan struct{}), make(chan struct{})
+	pause := sync.OnceFunc(func() {
+		close(paused)
+		<-resume
+	})
+	to.backend.onPut = func(name string) {
+		if strings.Contains(name, kind+"/") {
+			pause()
+		}
+	}
+
+	var saved *snapshot.Snapshot
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		saved, _, err = m.try(to)
+		done <- err
+	}()
+	select {
+	case <-paused:
+	case err := <-done:
+		m.t.Fatalf("the backup wrote no %s: %v", kind, err)
+	}
+
+	return func() *snapshot.Snapshot {
+		close(resume)
+		m.check(<-done)
+		return saved
+	}
 }
 
 func (m *machine) backUp() *snapshot.Snapshot {

@@ -3,6 +3,7 @@ package change_test
 import (
 	"errors"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -10,6 +11,7 @@ import (
 
 	"coffer/backup/change"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/test/testuser"
 )
 
@@ -53,6 +55,62 @@ func TestNewRepositoryMissesDisk(t *testing.T) {
 	each("files/disk/%d", 0, 3, m.create)
 	if _, rep := m.backUpTo(second); len(rep.Failed) > 0 {
 		t.Errorf("after the disk is back, the backup reports %v", rep.Failed)
+	}
+}
+
+// withoutDisk returns a machine whose disk is unmounted, and a new target that has never seen it.
+func withoutDisk(t *testing.T) (*machine, *target) {
+	m := newMachine(t)
+	m.create("files/letter")
+	m.mount("files/disk")
+	m.create("files/disk/photo")
+	m.backUp()
+	m.unmount("files/disk")
+	return m, m.addTarget()
+}
+
+// One target carries the disk's files over while another lacks them. Their backups may overlap in any way.
+func TestConcurrentBackupHidesNoMissingDisk(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	for _, pauseAt := range []string{"packs", "snapshots"} {
+		for _, starts := range [][]int{{0, 1}, {1, 0}} {
+			for _, ends := range [][]int{{0, 1}, {1, 0}} {
+				m, second := withoutDisk(t)
+				var finish [2]func() *snapshot.Snapshot
+				for _, i := range starts {
+					finish[i] = m.startBackup(m.repos[i], pauseAt)
+				}
+				var saved [2]*snapshot.Snapshot
+				for _, i := range ends {
+					saved[i] = finish[i]()
+				}
+
+				if next, _ := m.backUpTo(second); len(saved[1].Unmounted) != 1 || len(next.Unmounted) != 1 {
+					t.Errorf("paused at %s, started %v, ended %v: the new target misses %q and then %q, want /disk",
+						pauseAt, starts, ends, saved[1].Unmounted, next.Unmounted)
+				}
+			}
+		}
+	}
+}
+
+func TestMissingDiskSurvivesCrashBeforeJournal(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	m, second := withoutDisk(t)
+	before := filepath.Join(t.TempDir(), "journal")
+	m.check(os.CopyFS(before, os.DirFS(m.journal().Dir)))
+	m.backUpTo(second)
+	m.check(os.RemoveAll(m.journal().Dir))
+	m.check(os.Rename(before, m.journal().Dir))
+
+	if s, _ := m.backUpTo(second); len(s.Unmounted) != 1 {
+		t.Errorf("the next backup misses %q, want /disk", s.Unmounted)
 	}
 }
 

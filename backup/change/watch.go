@@ -99,7 +99,8 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 	}
 
 	o.absences = r.Absences
-	if journalIsNew := r.Previous == nil || r.Previous.History != s.History; journalIsNew && !w.options.MountsMayGo {
+	recorded := r.Previous != nil && r.Previous.History == s.History && r.Previous.ID == o.Previous.ID
+	if !recorded && !w.options.MountsMayGo {
 		w.inheritAbsences(ctx, o)
 	}
 	o.absences = w.stillAbsent(ctx, o.absences, o.now)
@@ -113,6 +114,7 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 	}
 	o.overtaken = o.previous.Order().After(s.Order())
 	if o.overtaken {
+		w.addAbsences(ctx, o, o.previous, o.now, w.carriedOver(ctx, o)...)
 		return o
 	}
 
@@ -147,6 +149,9 @@ func (w *Watch) previous(ctx context.Context, m *mark, s *snapshot.Snapshot) Tre
 	} else {
 		known = w.everywhere(ctx, s.Source)
 	}
+
+	// [Watch.Record] may repeat the observation after s has been published.
+	known = slices.DeleteFunc(known, func(t Tree) bool { return t.ID == s.ID })
 	if len(known) == 0 {
 		return Tree{}
 	}
@@ -235,8 +240,20 @@ func (w *Watch) emptyMountPoints(ctx context.Context, o *Observation) []Unreacha
 	})
 }
 
-// inheritAbsences records in o the disks that were missing from the previous snapshot. A new machine needs this,
-// because its journal is empty.
+// carriedOver finds the disks that are missing from a backup that a later one has overtaken. It returns the mount
+// points that the later backup carried over. The others may have been mounted only after this backup began.
+func (w *Watch) carriedOver(ctx context.Context, o *Observation) []Unreachable {
+	summary, err := Compare(ctx, o.previous, o.now, w.options)
+	w.warn(err)
+	return slices.DeleteFunc(summary.Unreachable, func(u Unreachable) bool {
+		dir, err := o.previous.folder(ctx, u.Folder)
+		w.warn(err)
+		return dir != nil && dir.Flags&tree.Changed == 0
+	})
+}
+
+// inheritAbsences records in o the disks that were missing from the previous snapshot. The journal lacks them on a
+// new machine, or after a crash just before it was written.
 func (w *Watch) inheritAbsences(ctx context.Context, o *Observation) {
 	if len(o.Previous.Unmounted) == 0 {
 		return
@@ -285,8 +302,8 @@ func (w *Watch) Record(ctx context.Context, o *Observation, saved *snapshot.Snap
 	if o.now.Snapshot == nil {
 		return result
 	}
-	for stale := true; stale && ctx.Err() == nil; {
-		stale = false
+	for {
+		stale := false
 		err := w.journal.update(saved.Source, func(r *Record) {
 			stale = r.Previous != nil && (o.basis == nil || o.basis.ID != r.Previous.ID)
 			if !stale {
@@ -298,11 +315,16 @@ func (w *Watch) Record(ctx context.Context, o *Observation, saved *snapshot.Snap
 			result.Notices = o.apply(&Record{Source: saved.Source}, saved)
 			break
 		}
+		if !stale {
+			break
+		}
 
 		// A backup to another target has finished meanwhile, and has recorded the changes that it saw.
-		if stale {
-			o = w.Observe(ctx, o.now.Snapshot, w.scanned)
+		again := w.Observe(ctx, o.now.Snapshot, w.scanned)
+		if ctx.Err() != nil {
+			break
 		}
+		o = again
 	}
 
 	for _, a := range o.absences {
@@ -334,7 +356,6 @@ func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []repo
 		return notices
 	}
 
-	r.Absences = o.absences
 	r.Declines = slices.DeleteFunc(r.Declines, func(d decline) bool {
 		age := o.now.Time.Sub(d.Time)
 		return age > eventLife || (age > deletionSpan && !d.Summary.ManyDeleted())
@@ -349,6 +370,7 @@ func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []repo
 	}
 	if o.Previous == nil || r.Previous == nil || !o.previous.Order().After(saved.Order()) {
 		r.Previous = &mark{Ref: refOf(saved), History: o.now.History, Key: o.now.key, Root: tree.One(&saved.Root)}
+		r.Absences = o.absences
 	}
 	return notices
 }

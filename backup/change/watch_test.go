@@ -261,6 +261,19 @@ func TestOldDiskRepeatsNothing(t *testing.T) {
 	}
 }
 
+func TestConcurrentBackupHidesNoAttack(t *testing.T) {
+	m := newMachine(t)
+	second := m.addTarget()
+	each("files/%d", 0, 20, m.create)
+	finishFirst := m.startBackup(m.repos[0], "snapshots")
+	each("files/%d", 0, 20, m.encrypt)
+	finishSecond := m.startBackup(second, "snapshots")
+
+	good := finishFirst()
+	finishSecond()
+	m.hasAlert(good)
+}
+
 func TestDismissalCoversOnlyEarlierSigns(t *testing.T) {
 	m := newMachine(t)
 	backUp := func() *snapshot.Snapshot {

@@ -85,7 +85,7 @@ type Result struct {
 }
 
 // Node returns the encoded directory node with the given ID from the caches of this scan and the previous one, or nil
-// if the node is not cached. It never contacts the backend. Call it before Commit or Abort.
+// if the node is not cached. It never contacts the backend. Commit and Abort close both caches.
 func (r *Result) Node(id chunk.ID) []byte { return r.run.cachedNode(id) }
 
 // Commit saves the cache for the next run. Call it after the snapshot was published.
