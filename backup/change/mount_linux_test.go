@@ -210,8 +210,45 @@ func TestUnmountedDiskIsFoundAfterGrowth(t *testing.T) {
 		all = append(all, now)
 
 		found, err := change.Unmounted(t.Context(), all, now, change.Options{})
-		if err != nil || len(found.Unreachable) != 1 || found.Unreachable[0].Files != 3 || found.Before.ID != first.ID {
+		if err != nil || len(found) != 1 || found[0].Unreachable[0].Files != 3 || found[0].Before.ID != first.ID {
 			t.Errorf("round %d: got %+v, %v; want the 3 files of %s", round, found, err, first.ID)
+		}
+	}
+}
+
+func TestUnmountedFindsLatestCopyOfEachDisk(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	m := newMachine(t)
+	backUp := func(to *target) change.Tree {
+		s, _ := m.backUpTo(to)
+		return to.Tree(s)
+	}
+	drawer, desk, cloud := m.repos[0], m.addTarget(), m.addTarget()
+	m.mount("files/card")
+	m.create("files/card/old photo")
+	first := backUp(drawer)
+	m.create("files/card/new photo")
+	read := backUp(desk)
+	m.unmount("files/card")
+	carried := backUp(desk)
+	outdated := backUp(drawer)
+
+	m.mount("files/stick")
+	m.create("files/stick/letter")
+	withStick := backUp(cloud)
+	m.unmount("files/stick")
+	now := backUp(m.addTarget())
+
+	for name, all := range map[string][]change.Tree{
+		"whole history":   {first, read, carried, outdated, withStick, now},
+		"after retention": {first, carried, outdated, withStick, now},
+	} {
+		found, err := change.Unmounted(t.Context(), all, now, change.Options{})
+		if err != nil || len(found) != 2 || found[0].Before.ID != withStick.ID || found[1].Before.ID != carried.ID {
+			t.Errorf("%s: got %+v, %v; want the card in %s and the stick in %s", name, found, err, carried.ID, withStick.ID)
 		}
 	}
 }

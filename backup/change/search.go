@@ -3,9 +3,12 @@ package change
 import (
 	"cmp"
 	"context"
+	"math"
 	"slices"
 	"sort"
 	"time"
+
+	"coffer/backup/tree"
 )
 
 // Lookback is how far the checks of a restore and the timeline look into the past.
@@ -56,6 +59,12 @@ func (s *search) compare(old, fresh Tree) Finding {
 	return Finding{Before: old, Summary: summary}
 }
 
+func (s *search) folder(t Tree, path string) *tree.Entry {
+	dir, err := t.folder(s.ctx, path)
+	s.err = cmp.Or(s.err, err)
+	return dir
+}
+
 // Deleted looks for files that are in earlier snapshots but missing from the current one. The earlier snapshots come
 // from [Window]. Deleted compares only a few likely candidates with the current snapshot, and returns the comparison
 // in which the most files are missing.
@@ -79,27 +88,69 @@ func Deleted(ctx context.Context, earlier []Tree, now Tree, o Options) (Finding,
 	return found, s.err
 }
 
-// Unmounted finds the files that the current snapshot lacks because their disk was not mounted. It compares with the
-// last snapshot that had every disk, however old, so pass the whole history, oldest first. If no such files are
-// missing, the finding is zero.
-func Unmounted(ctx context.Context, all []Tree, now Tree, o Options) (Finding, error) {
-	if len(now.Unmounted) == 0 {
-		return Finding{}, nil
-	}
-
+// Unmounted finds the files that the current snapshot lacks because their disk was not mounted. For each such disk,
+// it compares with the snapshot that has the disk's latest copy, however old, so pass the whole history, oldest first.
+// A disk whose files are not found has no finding. Errors are as for [Deleted].
+func Unmounted(ctx context.Context, all []Tree, now Tree, o Options) (findings []Finding, err error) {
 	o.MountsMayGo = false
-	withEveryDisk := slices.DeleteFunc(slices.Clone(all), func(t Tree) bool { return len(t.Unmounted) > 0 })
-	found, err := Deleted(ctx, Window(withEveryDisk, now, 0), now, o)
+	s := &search{ctx: ctx, options: o}
+	for _, dir := range now.Unmounted {
+		if !within(o.Folder, dir) {
+			continue
+		}
+		withDisk := slices.DeleteFunc(slices.Clone(all), func(t Tree) bool { return slices.Contains(t.Unmounted, dir) })
+		found := s.filesOfDisk(withDisk, now, dir)
 
-	// A partial snapshot may only have carried the disk over, from a copy that lacked the files.
-	if len(found.Unreachable) == 0 && err == nil {
-		complete := slices.DeleteFunc(withEveryDisk, func(t Tree) bool { return t.Partial })
-		found, err = Deleted(ctx, Window(complete, now, 0), now, o)
+		// A damaged repository may have carried over only the names of the files.
+		if len(found.Unreachable) == 0 {
+			found = s.filesOfDisk(slices.DeleteFunc(withDisk, func(t Tree) bool { return t.Partial }), now, dir)
+		}
+		if len(found.Unreachable) > 0 {
+			findings = append(findings, found)
+		}
 	}
-	if len(found.Unreachable) == 0 {
-		return Finding{}, err
+
+	// Restoring from an older snapshot first would bring back outdated files of the other disks.
+	slices.SortStableFunc(findings, func(a, b Finding) int { return oldestFirst(b.Before, a.Before) })
+	return findings, s.err
+}
+
+// filesOfDisk compares now with the latest earlier copy of the disk at dir. Only that disk is listed as unreachable.
+func (s *search) filesOfDisk(all []Tree, now Tree, dir string) Finding {
+	earlier := Window(all, now, math.MaxInt64)
+	slices.Reverse(earlier)
+	latest, ok := s.latestCopy(earlier, dir)
+	if !ok {
+		return Finding{}
 	}
-	return found, err
+	found := s.compare(latest, now)
+	found.Unreachable = slices.DeleteFunc(found.Unreachable, func(u Unreachable) bool { return u.Folder != dir })
+	return found
+}
+
+// latestCopy returns the newest snapshot that has the most recently read contents of dir. The newest snapshot overall
+// may not have them, because a target that was offline when dir was last read carries over an older copy.
+func (s *search) latestCopy(newestFirst []Tree, dir string) (Tree, bool) {
+	for i, t := range newestFirst {
+		entry := s.folder(t, dir)
+		if entry == nil {
+			continue
+		}
+		hasSame := func(other Tree) bool {
+			e := s.folder(other, dir)
+			return e != nil && e.Subtree == entry.Subtree
+		}
+
+		// If the snapshot that read these contents has expired, the first one to carry them over takes its place.
+		carriedOver := entry.Flags&tree.Changed != 0
+		if !carriedOver || !slices.ContainsFunc(newestFirst[i+1:], hasSame) {
+			if newer := slices.IndexFunc(newestFirst[:i], hasSame); newer >= 0 {
+				return newestFirst[newer], true
+			}
+			return t, true
+		}
+	}
+	return Tree{}, false
 }
 
 // beforeDeletions picks the snapshots most likely to still contain deleted files, and returns their indexes in
@@ -109,9 +160,7 @@ func (s *search) beforeDeletions(earlier []Tree) []int {
 	largest, beforeFall := -1, -1
 	var most, deepest uint64
 	for i, t := range earlier {
-		dir, err := t.folder(s.ctx, s.options.Folder)
-		s.err = cmp.Or(s.err, err)
-		switch {
+		switch dir := s.folder(t, s.options.Folder); {
 		case dir == nil:
 		case dir.Count >= most:
 			largest = i

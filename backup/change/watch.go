@@ -259,20 +259,19 @@ func (w *Watch) inheritAbsences(ctx context.Context, o *Observation) {
 		return
 	}
 
-	found, err := Unmounted(ctx, w.everywhere(ctx, o.now.Source), o.previous, Options{LeftOut: w.options.LeftOut})
+	findings, err := Unmounted(ctx, w.everywhere(ctx, o.now.Source), o.previous, Options{LeftOut: w.options.LeftOut})
 	w.warn(err)
-	for _, dir := range o.Previous.Unmounted {
-		if i := slices.IndexFunc(found.Unreachable, func(u Unreachable) bool { return u.Folder == dir }); i >= 0 {
-			w.addAbsences(ctx, o, found.Before, o.previous, found.Unreachable[i])
-			continue
-		}
+	for _, found := range findings {
+		w.addAbsences(ctx, o, found.Before, o.previous, found.Unreachable...)
+	}
 
-		// No known snapshot has the disk's files, so their number is unknown.
+	// No known snapshot has the files of the remaining disks, so their number is unknown.
+	for _, dir := range o.Previous.Unmounted {
 		w.addAbsences(ctx, o, o.previous, o.previous, Unreachable{Folder: dir, Files: 1})
 	}
 }
 
-// addAbsences records in o the directories whose disk went missing between two snapshots.
+// addAbsences records in o the directories whose disk went missing between two snapshots, unless it has them.
 func (w *Watch) addAbsences(ctx context.Context, o *Observation, before, after Tree, dirs ...Unreachable) {
 	for _, u := range dirs {
 		if slices.ContainsFunc(o.absences, func(a absence) bool { return a.Folder == u.Folder }) {

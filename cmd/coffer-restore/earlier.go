@@ -44,7 +44,7 @@ func (c *contents) findEarlier(ctx context.Context, all []change.Tree, repos map
 			what = human.Count(found.Deletion().Deleted, "file") + " disappeared"
 		}
 		if err == nil && !found.LooksEncrypted() && !found.MostlyDeleted() {
-			found, err = change.Unmounted(ctx, lineage, now, o)
+			found, err = withMissingDisks(ctx, lineage, now, o)
 			what = "A disk has been missing"
 		}
 		if err != nil {
@@ -62,6 +62,23 @@ func (c *contents) findEarlier(ctx context.Context, all []change.Tree, repos map
 			c.earlier = append(c.earlier, earlierState{Snapshot: before, repo: repos[before], of: s, text: text})
 		}
 	}
+}
+
+// withMissingDisks returns the snapshot with the files of the first missing disk, and lists all the missing disks
+// whose latest copy is in it.
+func withMissingDisks(ctx context.Context, all []change.Tree, now change.Tree, o change.Options) (change.Finding, error) {
+	disks, err := change.Unmounted(ctx, all, now, o)
+	if len(disks) == 0 {
+		return change.Finding{}, err
+	}
+
+	found := disks[0]
+	for _, other := range disks[1:] {
+		if other.Before.Snapshot == found.Before.Snapshot {
+			found.Unreachable = append(found.Unreachable, other.Unreachable...)
+		}
+	}
+	return found, err
 }
 
 func (c *contents) addGap(kind report.GapKind, text string) {

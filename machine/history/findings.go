@@ -27,9 +27,9 @@ const deletionTime = time.Hour
 type check struct {
 	encrypted change.Finding
 	deleted   change.Finding
-	unmounted change.Finding // the files of a disk that was not mounted
-	lastHour  change.Finding // only if the whole folder was deleted afterwards
-	err       error          // some earlier states could not be read
+	unmounted []change.Finding // the files of disks that were not mounted
+	lastHour  change.Finding   // only if the whole folder was deleted afterwards
+	err       error            // some earlier states could not be read
 }
 
 // checkPart looks for signs of ransomware and for deleted files in the folder that p restores, by comparing the
@@ -64,9 +64,11 @@ func (h *History) checkPart(ctx context.Context, p Part) (c check) {
 		c.lastHour, errs[2] = change.Deleted(ctx, change.Window(earlier, now, deletionTime), now, o)
 	}
 
+	c.unmounted, errs[3] = change.Unmounted(ctx, all, now, o)
+
 	// Snapshots from 1.0.0-rc.1 do not record a missing disk, but the search for deletions usually comes across it.
-	if c.unmounted = c.deleted; len(c.unmounted.Unreachable) == 0 {
-		c.unmounted, errs[3] = change.Unmounted(ctx, all, now, o)
+	if len(c.unmounted) == 0 && len(c.deleted.Unreachable) > 0 {
+		c.unmounted = []change.Finding{c.deleted}
 	}
 
 	// The cache need not have the old directories of an offline target.
@@ -174,20 +176,22 @@ func (h *History) deletedGap(found change.Finding, p Part, o RestoreOptions) rep
 
 // unmountedGaps warns of each disk whose files the snapshot chosen for p lacks because the disk was not mounted.
 func (h *History) unmountedGaps(p Part, o RestoreOptions) (gaps []report.Gap) {
-	found := p.check.unmounted
-	for _, missing := range found.Unreachable {
-		gaps = append(gaps, report.Gap{
-			Kind: report.NotMounted,
-			Text: fmt.Sprintf("This backup is missing %s in %s because their disk was not mounted.",
-				human.Count(missing.Files, "file"), config.FolderName(filepath.Join(Top(p.Backup), missing.Folder))),
-			Hint: h.earlierHint("get them back", found, p, o, action.RestoreMissing),
-		})
+	for _, found := range p.check.unmounted {
+		for _, missing := range found.Unreachable {
+			gaps = append(gaps, report.Gap{
+				Kind: report.NotMounted,
+				Text: fmt.Sprintf("This backup is missing %s in %s because their disk was not mounted.",
+					human.Count(missing.Files, "file"), config.FolderName(filepath.Join(Top(p.Backup), missing.Folder))),
+				Hint: h.earlierHint("get them back", found, p, o, action.RestoreMissing),
+			})
+		}
 	}
 
 	// For these disks, no snapshot with their files could be found.
 	for _, dir := range p.Backup.Unmounted {
 		affected := choose.Within(p.Inside, dir) || choose.Within(dir, p.Inside)
-		if !affected || !p.Entry.Dir() || p.Skips(dir, true) || found.HasUnreachable(dir) {
+		reported := slices.ContainsFunc(p.check.unmounted, func(f change.Finding) bool { return f.HasUnreachable(dir) })
+		if !affected || !p.Entry.Dir() || p.Skips(dir, true) || reported {
 			continue
 		}
 		gaps = append(gaps, report.Gap{
