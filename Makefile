@@ -316,7 +316,7 @@ need-test:
 	@.ci/need $(TEST_PACKAGES)
 need-reader:
 	@.ci/need $(TEST_PACKAGES) $(READER_PACKAGES)
-need-full: tools .cache/mysql/bin/mysqld .cache/sdk/node_modules/.package-lock.json
+need-full: tools $(TOOLS)/weed .cache/mysql/bin/mysqld .cache/sdk/node_modules/.package-lock.json
 	@.ci/need $(TEST_PACKAGES) $(FULL_PACKAGES)
 
 .PHONY: tools
@@ -382,6 +382,11 @@ else
 	@echo "tools: building rclone (once; a few minutes)"
 	@$(COMPILER) -C tools/rclone build $(TOOL_FLAGS) -o $(CURDIR)/$@ github.com/rclone/rclone
 endif
+
+# SeaweedFS, the second S3 server of the slow tests.
+$(TOOLS)/weed:
+	$(if $(MICROMAMBA),,$(error SeaweedFS comes from conda-forge because Debian does not have it: install micromamba))
+	$(call from-conda-forge,seaweedfs=4.18)
 
 .cache/mysql/bin/mysqld:
 	$(if $(MICROMAMBA),,$(error MySQL 8 comes from conda-forge because Debian has only MariaDB: install micromamba))

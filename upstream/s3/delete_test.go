@@ -10,6 +10,7 @@ import (
 
 	"coffer/test/backendtest"
 	"coffer/test/need"
+	"coffer/test/testminio"
 	"coffer/upstream"
 	"coffer/upstream/s3"
 )
@@ -38,7 +39,7 @@ func TestDeleteManyAway(t *testing.T) {
 // A locked object is only hidden. Any other object is deleted, which frees its space.
 func TestDeleteManyLocked(t *testing.T) {
 	need.Slow(t)
-	b, thief, c := lockedBucket(t, "governance")
+	b, thief, c := lockedBucket(t, testminio.Start(t), "governance")
 	open := c
 	open.Lock = s3.Lock{}
 	free, err := s3.Open(t.Context(), open)

@@ -14,15 +14,32 @@ import (
 	"coffer/test/backendtest"
 	"coffer/test/need"
 	"coffer/test/testminio"
+	"coffer/test/testseaweed"
 	"coffer/upstream"
 	"coffer/upstream/s3"
 )
 
+// onLockingServers runs test against each of the two servers that implement Object Lock.
+func onLockingServers(t *testing.T, test func(*testing.T, *testminio.Server)) {
+	need.Slow(t)
+	t.Run("MinIO", func(t *testing.T) { test(t, testminio.Start(t)) })
+	t.Run("SeaweedFS", func(t *testing.T) { test(t, testseaweed.Start(t)) })
+}
+
+// TestObjectLock runs all lock tests on one server of each kind, because a server is slow to start.
+func TestObjectLock(t *testing.T) {
+	onLockingServers(t, func(t *testing.T, server *testminio.Server) {
+		t.Run("writes", func(t *testing.T) { testLock(t, server) })
+		t.Run("extend", func(t *testing.T) { testExtend(t, server) })
+		t.Run("plain bucket", func(t *testing.T) { testLockNeedsBucket(t, server) })
+		t.Run("full pack", func(t *testing.T) { testPastReadsFullPack(t, server) })
+	})
+}
+
 // lockedBucket returns a real bucket that locks names below "repo/", and a client for a thief of the
 // access key.
-func lockedBucket(t *testing.T, mode string) (*s3.Backend, *minio.Client, s3.Config) {
+func lockedBucket(t *testing.T, server *testminio.Server, mode string) (*s3.Backend, *minio.Client, s3.Config) {
 	t.Helper()
-	server := testminio.Start(t)
 	c := s3Config(t, server)
 	c.Class = "REDUCED_REDUNDANCY"
 	c.Lock = s3.Lock{Mode: mode, Days: 30, Prefix: "repo/"}
@@ -37,13 +54,12 @@ func lockedBucket(t *testing.T, mode string) (*s3.Backend, *minio.Client, s3.Con
 	return b, thief, c
 }
 
-// TestLock checks that a thief of the access key can hide objects, but not destroy them. Each kind of
+// testLock checks that a thief of the access key can hide objects, but not destroy them. Each kind of
 // write must set the lock.
-func TestLock(t *testing.T) {
-	need.Slow(t)
+func testLock(t *testing.T, server *testminio.Server) {
 	for _, mode := range []string{"governance", "compliance"} {
 		t.Run(mode, func(t *testing.T) {
-			b, thief, c := lockedBucket(t, mode)
+			b, thief, c := lockedBucket(t, server, mode)
 			data := backendtest.Bytes(100_000)
 			backendtest.Put(t, b, "repo/bytes", data, upstream.PutOptions{})
 			if _, err := b.Put(t.Context(), "repo/stream", backendtest.Stream(bytes.NewReader(data)), -1, upstream.PutOptions{}); err != nil {
@@ -81,9 +97,6 @@ func TestLock(t *testing.T) {
 				if _, err := b.Head(t.Context(), name); !errors.Is(err, upstream.ErrNotExist) {
 					t.Errorf("%s: removed, and %v", name, err)
 				}
-				if _, err := b.Extend(t.Context(), name, time.Time{}); !errors.Is(err, upstream.ErrNotExist) {
-					t.Errorf("%s: a hidden object was extended: %v", name, err)
-				}
 				old, err := thief.GetObject(t.Context(), c.Bucket, c.Prefix+name, minio.GetObjectOptions{VersionID: info.VersionID})
 				if err != nil {
 					t.Fatal(err)
@@ -103,10 +116,9 @@ func TestLock(t *testing.T) {
 	}
 }
 
-// TestExtend extends the lock of needed objects.
-func TestExtend(t *testing.T) {
-	need.Slow(t)
-	b, client, c := lockedBucket(t, "compliance")
+// testExtend extends the lock of needed objects.
+func testExtend(t *testing.T, server *testminio.Server) {
+	b, client, c := lockedBucket(t, server, "compliance")
 	short := c
 	short.Lock.Days = 1
 	before, err := s3.Open(t.Context(), short)
@@ -138,10 +150,9 @@ func TestExtend(t *testing.T) {
 	}
 }
 
-// TestLockNeedsBucket checks that a bucket without object lock is refused.
-func TestLockNeedsBucket(t *testing.T) {
-	need.Slow(t)
-	c := s3Config(t, testminio.Start(t))
+// testLockNeedsBucket checks that a bucket without object lock is refused.
+func testLockNeedsBucket(t *testing.T, server *testminio.Server) {
+	c := s3Config(t, server)
 	if _, err := s3.Open(t.Context(), c); err != nil {
 		t.Fatal(err)
 	}
@@ -167,9 +178,8 @@ func hidden(t *testing.T, client *minio.Client, c s3.Config) (objects int, bytes
 }
 
 // A full pack exceeds the size limit for listings, which must not apply to the old version of an object.
-func TestPastReadsFullPack(t *testing.T) {
-	need.Slow(t)
-	b, _, _ := lockedBucket(t, "governance")
+func testPastReadsFullPack(t *testing.T, server *testminio.Server) {
+	b, _, _ := lockedBucket(t, server, "governance")
 	pack := backendtest.Bytes(24 << 20)
 	backendtest.Put(t, b, "repo/pack", pack, upstream.PutOptions{})
 

@@ -60,7 +60,7 @@ func denied(err error) bool {
 // back up. A thief of the key must not be able to destroy backups.
 func TestAppendOnlyPolicy(t *testing.T) {
 	need.Slow(t)
-	_, owner, c := lockedBucket(t, "governance")
+	_, owner, c := lockedBucket(t, testminio.Start(t), "governance")
 	server := &testminio.Server{Endpoint: c.Endpoint, Access: c.AccessKey, Secret: c.SecretKey.Reveal()}
 	v := appendOnly(t, server, c)
 	t.Setenv("AWS_ACCESS_KEY_ID", v.AccessKeyID)
