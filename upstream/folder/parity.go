@@ -246,7 +246,7 @@ func (p protector) addRecords(ctx context.Context, w *parityWriter, o unprotecte
 	}
 	defer file.Close()
 
-	for _, key := range parity.Keys(o.name, file.Length()) {
+	for key := range parity.Keys(o.name, file.Length()) {
 		if w.full() {
 			if err := cmp.Or(w.flush(ctx), p.f.checkMargin()); err != nil {
 				return err
@@ -359,7 +359,7 @@ func (p protector) compare(ctx context.Context, repository fmt.Stringer) (*compa
 		}
 
 		complete := true
-		for _, key := range parity.Keys(i.Name, i.Size+layout.TailSize) {
+		for key := range parity.Keys(i.Name, i.Size+layout.TailSize) {
 			at, ok := contents.Records[key]
 			if ok {
 				c.live[at.File] = append(c.live[at.File], at.Entry)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
@@ -190,5 +191,28 @@ func TestParityOnFullDisk(t *testing.T) {
 	testfiles.Must(t, p.Parity().Tidy(t.Context(), p.id, true))
 	if files := p.parityFiles(); len(files) > 0 {
 		t.Errorf("a purge has left the copy of a deleted object in %q", files)
+	}
+}
+
+// A sparse file can claim any length, so nothing may be allocated by it.
+func TestHugeSparseFile(t *testing.T) {
+	p := newProtected(t)
+	p.put("packs/huge", "data")
+	p.put("packs/small", "data")
+	if err := os.Truncate(filepath.Join(p.dir, layout.Path(p.name("packs/huge"))), 15<<40); err != nil {
+		t.Fatal(err)
+	}
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err := p.Parity().CatchUp(t.Context(), p.id, time.Minute)
+	testfiles.Must(t, err)
+	p.tidy()
+	runtime.ReadMemStats(&after)
+	if used := after.TotalAlloc - before.TotalAlloc; used > 8<<20 {
+		t.Errorf("allocated %d bytes", used)
+	}
+	if !p.survivesFlip("packs/small", "data") {
+		t.Error("the other object has no parity")
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"regexp"
 	"slices"
 	"sync"
@@ -63,14 +64,24 @@ type Key struct {
 }
 
 // Keys returns the IDs of the parity records for the named object, given the length of its file. Each record protects
-// one fixed-size section of the file.
-func Keys(name string, length int64) []Key {
-	sum := sha256.Sum256([]byte(name))
-	keys := make([]Key, ceilDiv(length, spanSize))
-	for i := range keys {
-		keys[i] = Key{name: [16]byte(sum[:]), length: length, span: int64(i)}
+// one fixed-size section of the file. They are computed on demand, because a sparse file can have any length.
+// A file that is too long for the format has none.
+func Keys(name string, length int64) iter.Seq[Key] {
+	return func(yield func(Key) bool) {
+		if length > maxLength {
+			return
+		}
+		for key := firstKey(name, length); key.offset() < length; key.span++ {
+			if !yield(key) {
+				return
+			}
+		}
 	}
-	return keys
+}
+
+func firstKey(name string, length int64) Key {
+	sum := sha256.Sum256([]byte(name))
+	return Key{name: [16]byte(sum[:]), length: length}
 }
 
 func (k Key) offset() int64 { return k.span * spanSize }

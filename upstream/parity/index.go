@@ -169,7 +169,7 @@ func (c *Contents) read(disk Disk, key Key) ([]byte, Location, error) {
 // intact. Verify also returns the newest record's timestamp, which any replacement record must exceed.
 func (x *Index) Verify(disk Disk, name string, file File) (ok bool, written int64, err error) {
 	ok = true
-	for _, key := range Keys(name, file.Length()) {
+	for key := range Keys(name, file.Length()) {
 		x.mu.Lock()
 		stored, at, err := x.read(disk, name, key)
 		x.mu.Unlock()

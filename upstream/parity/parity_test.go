@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -63,7 +64,7 @@ func pattern(length int) []byte {
 
 func parityOf(t testing.TB, data []byte) []byte {
 	var b Builder
-	for _, key := range Keys(object, int64(len(data))) {
+	for key := range Keys(object, int64(len(data))) {
 		record, err := key.Encode(bytes.NewReader(data))
 		if err != nil {
 			t.Fatal(err)
@@ -217,5 +218,12 @@ func BenchmarkEncode(b *testing.B) {
 	b.SetBytes(fullPack)
 	for b.Loop() {
 		parityOf(b, data)
+	}
+}
+
+// XFS, btrfs and tmpfs allow a sparse file of this length.
+func TestKeysOfLongestFile(t *testing.T) {
+	for key := range Keys(object, math.MaxInt64) {
+		t.Fatalf("got %+v, which no table can store", key)
 	}
 }

@@ -28,7 +28,7 @@ type View struct {
 	index *Index
 	disk  Disk
 	name  string
-	keys  []Key
+	first Key
 	spans map[Key]*spanState // nil for a span without a record
 
 	Repaired   int // blocks that ReadAt has replaced
@@ -38,8 +38,8 @@ type View struct {
 // View wraps the named object's file in a reader that repairs damaged blocks in memory. Closing the view closes the
 // file.
 func (x *Index) View(disk Disk, name string, file File) *View {
-	keys := Keys(name, file.Length())
-	return &View{File: file, index: x, disk: disk, name: name, keys: keys, spans: make(map[Key]*spanState)}
+	first := firstKey(name, file.Length())
+	return &View{File: file, index: x, disk: disk, name: name, first: first, spans: make(map[Key]*spanState)}
 }
 
 // ReadAt implements [File].
@@ -50,7 +50,8 @@ func (v *View) ReadAt(p []byte, off int64) (n int, err error) {
 			return n, io.EOF
 		}
 
-		key := v.keys[at/spanSize]
+		key := v.first
+		key.span = at / spanSize
 		from := int(at - key.offset())
 		var m int
 		m, err = v.readSpan(key, p[n:n+min(len(p)-n, int(key.shape())-from)], from)
