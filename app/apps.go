@@ -77,8 +77,9 @@ func (a *App) noteHowToLoadDumps(
 		}
 
 		v, err := h.At(ctx, f.Path, until)
-		if err != nil {
-			// At that time, the server's files were backed up instead of a dump.
+		if err != nil || !v.Backup.IsStream() {
+			// At that time, the server's files were backed up instead of a dump. Anyone may have written a file with
+			// the dump's name.
 			continue
 		}
 

@@ -41,6 +41,11 @@ func (a *App) LoadDump(
 	}
 
 	part := plan.Parts[0]
+	if !part.Backup.IsStream() {
+		return errhint.Advise(fmt.Errorf("in the backup of %s, %s is not a dump that coffer made, "+
+			"but a file that someone put there", shownTime(part.Time), config.FolderName(path)),
+			advice.Do("Nothing was changed. To read the file", action.PipeFile.For(config.FolderName(path), "less")))
+	}
 	dump, err := part.Repo().ReadFile(ctx, part.Backup, part.Inside)
 	if err != nil {
 		return err
@@ -52,8 +57,9 @@ func (a *App) LoadDump(
 	}
 	what := fmt.Sprintf("the dump of %s (%s)", shownTime(part.Time), human.Size(dump.Size()))
 	if !yes {
-		question := fmt.Sprintf("Load %s into %s?\nIt replaces the databases and passwords that it contains. "+
-			"There is no undo.", what, name)
+		question := fmt.Sprintf("Load %s into %s?\n"+
+			"The server runs it with full rights, including any code that a database user has stored.\n"+
+			"It replaces the databases and passwords that it contains. There is no undo.", what, name)
 		for _, g := range plan.Gaps {
 			question += "\n! " + g.Text
 		}
@@ -64,6 +70,10 @@ func (a *App) LoadDump(
 
 	a.note("Checking and loading %s.", what)
 	err = server.Load(ctx, dump)
+	if errors.Is(err, apps.ErrUnrestricted) {
+		return errhint.Advise(err, advice.Do("Nothing was changed. If you trust the database's users, pass it to psql yourself",
+			action.PipeFileOf.For(config.FolderName(path), part.Backup.ID, "psql")))
+	}
 	if errors.Is(err, apps.ErrPartlyLoaded) {
 		// Warn directly instead of attaching a hint, because an interruption replaces the error.
 		a.warn("Do not use the server until a load has succeeded.")

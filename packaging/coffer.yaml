@@ -14,7 +14,7 @@ description: |
 license: Apache-2.0 AND LGPL-3.0-only # the second one is for libheif
 section: utils
 priority: optional
-recommends: [openssh-client, bubblewrap] # for sftp:// targets and PostgreSQL restore tests
+recommends: [openssh-client, bubblewrap] # for sftp:// targets and the restore tests of databases
 overrides:
   rpm:
     recommends: [openssh-clients, bubblewrap]

@@ -18,6 +18,9 @@ func (a *cli) loadCommand() *cobra.Command {
 		Long: `Replace the data in a running PostgreSQL, MariaDB or MySQL server with a dump from the backups.
 PATH is either the dump or the server's folder. Stop any apps that use the server first.
 
+Only dumps that coffer made are loaded. The server runs a dump with full rights, including any code
+that a database user has stored, so inspect the dump first if you do not trust those users.
+
 The command asks for confirmation and stops at the first error. It cannot be undone.`,
 		Example: "  coffer load /var/lib/mysql.sql --at yesterday",
 		Args:    arguments(1, 1),

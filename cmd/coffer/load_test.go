@@ -73,3 +73,20 @@ func TestEmptyServerOfNewMachineKeepsDump(t *testing.T) {
 	next.write("data", empty)
 	next.run(exitOK, "backup")
 }
+
+// Until there is a dump, a backup of the folder saves any file that has the dump's name.
+func TestLoadRefusesPlantedFile(t *testing.T) {
+	p := withFiles(t)
+	dump := p.path("files/db.sql")
+	p.write("data", "real")
+	p.run(exitOK, "add", "--as", dump, "--", "sh", "-c", fakeServer)
+	p.write("files/db.sql", "planted")
+	p.run(exitOK, "backup", p.path("files"))
+	p.check(os.Remove(p.path("received")))
+
+	if out := p.run(exitOK, "restore", p.path("files")); strings.Contains(out, "coffer load") {
+		t.Errorf("the restore recommends the planted file:\n%s", out)
+	}
+	p.says("not a dump that coffer made", exitFailed, "load", dump, "--yes")
+	p.lacksFile("received")
+}

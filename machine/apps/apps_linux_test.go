@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"os/user"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -165,9 +166,12 @@ func TestLoadMatchesDump(t *testing.T) {
 
 // Only a refusal by the server means that a dump is bad. TestDatabaseServers runs the scripts of real servers.
 func TestRestoreTestResults(t *testing.T) {
+	need.Slow(t)
+	need.Programs(t, "bwrap")
+	need.Namespaces(t)
 	t.Setenv("INVOCATION_ID", "")
 	restoreTest := func(script string, size int64) (int, error) {
-		server := Server{Kind: &Kind{testScript: script, serverUser: "nobody"}}
+		server := Server{Kind: &Kind{testScript: script, program: "sh", serverUser: "nobody"}}
 		return server.RestoreTest(t.Context(), strings.NewReader("cakes\npies\n"), size)
 	}
 
@@ -183,6 +187,22 @@ func TestRestoreTestResults(t *testing.T) {
 	}
 	if _, err := restoreTest("", 11); err == nil || errors.Is(err, ErrRefused) {
 		t.Errorf("without a script: %v", err)
+	}
+}
+
+// Where the sandbox cannot be created, no server gets the dump.
+func TestNoRestoreTestWithoutSandbox(t *testing.T) {
+	t.Setenv("INVOCATION_ID", "")
+	bin := t.TempDir()
+	testuser.Shell(t, bin, "ln -s /bin/sh sh")
+	t.Setenv("PATH", bin)
+	me, err := user.Current()
+	testfiles.Must(t, err)
+
+	server := Server{Kind: kinds[1], runAs: me.Username}
+	_, err = server.RestoreTest(t.Context(), strings.NewReader("select 1;"), 9)
+	if err == nil || errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "install bubblewrap") {
+		t.Errorf("got %v", err)
 	}
 }
 

@@ -2,21 +2,30 @@ package apps
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
+	_ "embed" // for the script
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"coffer/internal/errhint"
+	"coffer/internal/human"
 )
 
 // ErrPartlyLoaded indicates that a load failed after it may have modified the server.
 var ErrPartlyLoaded = errors.New("the server's data may now be incomplete")
+
+// ErrUnrestricted means that a PostgreSQL dump does not turn on psql's restricted mode, which pg_dumpall has done since
+// releases 13.22, 14.19, 15.14, 16.10 and 17.6.
+var ErrUnrestricted = errors.New("this dump is from a pg_dumpall older than August 2025, " +
+	"so psql would let it read files and run commands")
 
 // Identify connects to the database server and returns a description of it for the user.
 //
@@ -38,6 +47,8 @@ func (s Server) Identify(ctx context.Context) (name string, other bool, err erro
 
 // Load replaces the data in the server with a dump, and stops at the first error. Unless the error is
 // [ErrPartlyLoaded], the server is unchanged.
+//
+// The client can neither read files nor run commands for the dump, but the server executes all of it as a superuser.
 func (s Server) Load(ctx context.Context, dump *io.SectionReader) error {
 	// A dump starts by deleting data, so first make sure that all of it is readable.
 	var whole Output
@@ -46,10 +57,16 @@ func (s Server) Load(ctx context.Context, dump *io.SectionReader) error {
 		return fmt.Errorf("reading the dump: %w", err)
 	}
 
-	options := " --skip-force --max-allowed-packet=1G"
+	runAs := s.runAs
+	client := s.command(s.client + " --skip-force --max-allowed-packet=1G")
 	var replacements map[string]string
 	if s.testScript == postgresScript {
-		options = " -wXq -v ON_ERROR_STOP=1 -v VERBOSITY=terse"
+		if !bytes.HasPrefix(whole.head, []byte(restrictedHeader)) {
+			return ErrUnrestricted
+		}
+		if runAs, client, err = s.confinedPsql(ctx); err != nil {
+			return fmt.Errorf("starting psql: %w", err)
+		}
 		if replacements, err = s.preparePostgres(ctx); err != nil {
 			return err
 		}
@@ -62,13 +79,44 @@ func (s Server) Load(ctx context.Context, dump *io.SectionReader) error {
 		defer in.Close()
 		return replaceStatements(in, dump, replacements)
 	})
-	clientErr := runUnlimited(ctx, s.runAs, s.command(s.client+options), out, io.Discard)
+	clientErr := runUnlimited(ctx, runAs, client, out, io.Discard)
 	out.Close()
 	writeErr := writer.Wait()
 	if err := cmp.Or(clientErr, writeErr); err != nil {
 		return fmt.Errorf("%w: %s", ErrPartlyLoaded, cmp.Or(serverError.FindString(err.Error()), err.Error()))
 	}
 	return nil
+}
+
+// restrictedHeader begins a dump that turns off psql's own commands. They stay off until a line repeats the random key
+// that follows, which database users cannot predict.
+const restrictedHeader = "--\n-- PostgreSQL database cluster dump\n--\n\n\\restrict "
+
+//go:embed psql.sh
+var psqlScript string
+
+// confinedPsql returns the user and the arguments with which psql loads a dump, and verifies that they reach the server.
+func (s Server) confinedPsql(ctx context.Context) (runAs string, args []string, err error) {
+	args = s.command("PGAPPNAME=coffer sh -c " + human.ShellWord(psqlScript) +
+		" psql -d postgres -wXq -v ON_ERROR_STOP=1 -v VERBOSITY=terse")
+	runAs = s.unprivilegedUser()
+
+	// The default user of most images is root, so use the owner of the data directory.
+	if s.Container != "" {
+		dir, err := s.query(ctx, s.dirQuery)
+		if err != nil {
+			return "", nil, err
+		}
+		owner, err := output(ctx, s.runAs, nil, s.command("stat -Lc %u:%g -- "+human.ShellWord(dir))...)
+		if err != nil {
+			return "", nil, err
+		}
+		runAs = s.runAs
+		args = slices.Insert(args, slices.Index(args, "exec")+1, "--user", owner)
+	}
+
+	_, err = output(ctx, runAs, nil, args...)
+	return runAs, args, err
 }
 
 // serverError extracts the error message from a client's output, which may also echo a statement and its data.

@@ -49,6 +49,8 @@ func TestMySQL(t *testing.T) {
 		t.Errorf("%q rows are back, want 2", got)
 	}
 
+	checkClientIsConfined(t, m, servers[0])
+
 	// A server that refuses the login keeps its name, and the error comes from its own client.
 	m.Sh(`mysql -u root -e "alter user root@localhost identified by 'horse'"`)
 	servers = Find(t.Context(), func(dir string) bool { return sameFile(dir, m.Path("db")) })

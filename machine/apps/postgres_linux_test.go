@@ -1,7 +1,9 @@
 package apps
 
 import (
+	"errors"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -51,5 +53,19 @@ func TestHostileDumpIsConfined(t *testing.T) {
 	got, err := server.query(t.Context(), "select rolsuper from pg_roles where rolname = 'mallory';")
 	if got != "f" || err != nil {
 		t.Errorf("the dump reached the real server: %q, %v", got, err)
+	}
+
+	// psql obeys none of its own commands, even if they get into a dump.
+	for _, command := range []string{
+		`\! touch DIR/ran`, `\o DIR/ran`, `\copy (select 1) to DIR/ran`, `\i /dev/null`, "\\unrestrict `touch DIR/ran`",
+	} {
+		hostile := restrictedHeader + "key\n" + strings.ReplaceAll(command, "DIR", dir) + "\n-- PostgreSQL database cluster dump complete\n"
+		if err := load(t, server, hostile); !errors.Is(err, ErrPartlyLoaded) || m.Succeeds("test", "-e", dir+"/ran") {
+			t.Fatalf("psql has obeyed %s: %v", command, err)
+		}
+	}
+	old := regexp.MustCompile(`(?m)^\\(un)?restrict .*`).ReplaceAllString(dump, "")
+	if err := load(t, server, old); !errors.Is(err, ErrUnrestricted) {
+		t.Errorf("loading the dump of an old pg_dumpall: %v", err)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 )
@@ -22,8 +21,8 @@ var (
 	mariaDBScript string
 )
 
-// sandboxScript confines a PostgreSQL restore test outside a container. Loading a dump runs functions that any database
-// user may have written, such as check constraints, as a superuser who can start programs.
+// sandboxScript confines a restore test outside a container. A dump contains code that any database user may have
+// written, and the temporary server runs it as a superuser who can write files and start programs.
 //
 //go:embed sandbox.sh
 var sandboxScript string
@@ -32,8 +31,8 @@ var sandboxScript string
 var ErrRefused = errors.New("an empty server rejected the dump")
 
 // RestoreTest tests a dump of size bytes by loading it into a new, empty server, and returns the number of tables. It
-// uses the installed binaries, or the server's container image with networking disabled. Only [ErrRefused] indicates
-// a problem with the dump itself.
+// uses the installed binaries in a sandbox, or the server's container image with networking disabled, and loads nothing
+// if neither is available. Only [ErrRefused] indicates a problem with the dump itself.
 func (s Server) RestoreTest(ctx context.Context, dump io.Reader, size int64) (tables int, err error) {
 	if s.testScript == "" {
 		return 0, fmt.Errorf("coffer cannot start %s", s.Name)
@@ -59,12 +58,9 @@ func (s Server) RestoreTest(ctx context.Context, dump io.Reader, size int64) (ta
 		}
 		args = append([]string{"docker", "run", "--rm", "-i", "--network", "none", "--user", s.serverUser,
 			"--entrypoint", "sh", image}, args[1:]...)
-	} else if runAs == "" && os.Geteuid() == 0 {
-		// The new server must not run as root, so it runs as the usual user of such servers.
-		runAs = s.serverUser
-	}
-	if s.Container == "" && s.testScript == postgresScript {
-		args = append([]string{"sh", "-c", sandboxScript, "sh"}, args...)
+	} else {
+		runAs = s.unprivilegedUser()
+		args = append([]string{"sh", "-c", sandboxScript, "sh", s.program}, args...)
 	}
 
 	// The script reads the dump. It prints the number of tables, or "refused:" and the server's error.

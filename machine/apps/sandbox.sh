@@ -1,5 +1,6 @@
-# Runs its arguments in a sandbox that has the installed programs and an empty /var/tmp, but none of the machine's data,
+# Runs a command in a sandbox that has the installed programs and an empty /var/tmp, but none of the machine's data,
 # sockets, processes or network. Nothing runs if the sandbox cannot be created.
+# $1 names a program of the server, whose installation the sandbox needs. The other arguments are the command.
 set -eu
 command -v bwrap >/dev/null || { echo "install bubblewrap, which isolates the temporary server" >&2; exit 1; }
 
@@ -10,9 +11,10 @@ trap 'exit 1' HUP INT PIPE TERM
 mkdir "$d/tmp"
 
 # A prefix is never mounted as a whole, because it may contain a data directory such as /usr/local/pgsql/data.
-initdb=$(readlink -f "$(command -v initdb)") || initdb=/usr/bin/initdb
-for prefix in "${initdb%/*/*}" /usr/local /usr ""; do
-	for dir in bin lib lib64 libexec share; do
+program=$(readlink -f "$(command -v "$1")") || program=/usr/bin/$1
+shift
+for prefix in "${program%/*/*}" /usr/local /usr ""; do
+	for dir in bin sbin lib lib64 libexec share; do
 		set -- --ro-bind-try "$prefix/$dir" "$prefix/$dir" "$@"
 	done
 done
@@ -20,7 +22,7 @@ for path in /etc/alternatives /etc/group /etc/ld.so.cache /etc/locale.alias /etc
 	set -- --ro-bind-try "$path" "$path" "$@"
 done
 
-# PostgreSQL does not need /proc, and the kernel refuses to mount it in a system container that masks parts of its own.
+# The servers do not need /proc, and the kernel refuses to mount it in a system container that masks parts of its own.
 # Without it, however, glibc must be told where a relocatable build such as conda-forge's is installed.
 env -i PATH="$PATH" LANG="${LC_ALL:-${LANG:-C}}" bwrap --unshare-all --new-session --die-with-parent \
-	--setenv LD_ORIGIN_PATH "${initdb%/*}" --dev /dev --dir /tmp --bind "$d/tmp" /var/tmp --chdir / "$@"
+	--setenv LD_ORIGIN_PATH "${program%/*}" --dev /dev --dir /tmp --bind "$d/tmp" /var/tmp --chdir / "$@"

@@ -26,10 +26,15 @@ type Kind struct {
 	terse      string // options with which client prints only values
 	dirQuery   string // SQL that prints the folder of the server
 	serverUser string // of a server in a container
+	program    string // of a restore test; its location shows where the server is installed
 	testScript string // see [Server.RestoreTest]; "" if restore tests are not supported
 }
 
 const mysqlDump = " -u root --single-transaction --all-databases --routines --events --flush-privileges"
+
+// mysqlClient has the options of a client that neither its input nor the server can make read a file or run a command.
+// Binary mode turns off the client's own commands, such as "system" and "source".
+const mysqlClient = " -u root --binary-mode --local-infile=0"
 
 // withoutGTIDs keeps the IDs of past transactions out of a dump of MySQL, because a server that has these IDs refuses
 // the dump. With "loose", MariaDB's mysqldump ignores the option.
@@ -42,11 +47,12 @@ const whereMariaDB = "select @@datadir from dual where version() like '%MariaDB%
 var kinds = []*Kind{
 	{"PostgreSQL", "PG_VERSION", `PGUSER="${POSTGRES_USER:-postgres}" `,
 		"pg_dumpall --clean --if-exists", "PGAPPNAME=coffer psql -d postgres", " -wXAt", "show data_directory;",
-		"postgres", postgresScript},
+		"postgres", "initdb", postgresScript},
 	{"MariaDB", "ibdata1", `MYSQL_PWD="${MARIADB_ROOT_PASSWORD:-$MYSQL_ROOT_PASSWORD}" `,
-		"mariadb-dump" + mysqlDump, "mariadb -u root", " -N", whereMariaDB, "mysql", mariaDBScript},
+		"mariadb-dump" + mysqlDump, "mariadb" + mysqlClient, " -N", whereMariaDB,
+		"mysql", "mariadb-install-db", mariaDBScript},
 	{"MySQL", "ibdata1", `MYSQL_PWD="$MYSQL_ROOT_PASSWORD" `,
-		"mysqldump" + mysqlDump + withoutGTIDs, "mysql -u root", " -N", "select @@datadir;", "mysql", ""},
+		"mysqldump" + mysqlDump + withoutGTIDs, "mysql" + mysqlClient, " -N", "select @@datadir;", "mysql", "", ""},
 }
 
 // Server is a database server on this machine.
@@ -72,6 +78,15 @@ func (s Server) command(line string) []string {
 // query runs SQL on the server, and returns the values that it prints.
 func (s Server) query(ctx context.Context, sql string) (string, error) {
 	return output(ctx, s.runAs, strings.NewReader(sql), s.command(s.client+s.terse)...)
+}
+
+// unprivilegedUser returns the user for a program that must not run as root: the one who dumps the server, or else the
+// usual user of such servers.
+func (s Server) unprivilegedUser() string {
+	if s.runAs == "" && os.Geteuid() == 0 {
+		return s.serverUser
+	}
+	return s.runAs
 }
 
 // Dump returns the source configuration that backs up a dump of the server.
@@ -156,7 +171,7 @@ func Find(ctx context.Context, want func(dir string) bool) (all []Server) {
 		candidates = slices.DeleteFunc(candidates, func(s Server) bool {
 			return !sameFile(s.Dir, process+"/cwd") || !want(s.Dir)
 		})
-		if s := reach(ctx, process, name, candidates); s.Kind != nil {
+		if s := reach(ctx, name, dir, candidates); s.Kind != nil {
 			all = append(all, s)
 		}
 	}
@@ -177,13 +192,12 @@ func mountedAt(containers []Container, dir string) (all []Server) {
 	return all
 }
 
-// reach finds a way to connect to a running database process, given its /proc directory and name. It tries each
-// database client on each candidate location, and returns the first combination that works. The server must report the
-// expected data directory, so that the wrong server is never dumped.
+// reach finds a way to connect to a running database process, given its name and working directory. It tries each
+// database client on each candidate location, and returns the first combination that works.
 //
 // If all attempts fail, reach returns the first one, with Err set. The result's Kind is nil if no candidate contains
 // database files.
-func reach(ctx context.Context, process, name string, candidates []Server) (first Server) {
+func reach(ctx context.Context, name, dir string, candidates []Server) (first Server) {
 	for _, s := range candidates {
 		for _, s.Kind = range kinds {
 			owner, pidLines, ok := s.inspectDir()
@@ -200,12 +214,8 @@ func reach(ctx context.Context, process, name string, candidates []Server) (firs
 					" PGREQUIREPEER=" + human.ShellWord(s.runAs) + " "
 			}
 
-			var dir string
-			dir, s.Err = s.query(ctx, s.dirQuery)
-			if s.Err == nil && sameFile(process+"/root/"+dir, s.Dir) {
+			if s.Err = s.confirmDir(ctx, dir); s.Err == nil {
 				return s
-			} else if s.Err == nil {
-				s.Err = errors.New("a different server responded")
 			}
 
 			// MariaDB and MySQL share a marker file, so without a response only the process name tells them apart.
@@ -216,6 +226,24 @@ func reach(ctx context.Context, process, name string, candidates []Server) (firs
 		}
 	}
 	return first
+}
+
+// confirmDir returns an error unless the server that responds has its data in dir, a path without symlinks in the
+// server's container or on the host.
+//
+// The reported path is resolved where the client runs. Any user can start a process with the name of a server, and
+// mount their own folder over the real data directory in that process's view of the file system.
+func (s Server) confirmDir(ctx context.Context, dir string) error {
+	reported, err := s.query(ctx, s.dirQuery)
+	if err != nil {
+		return err
+	}
+
+	resolved, err := output(ctx, s.runAs, nil, s.command("readlink -f -- "+human.ShellWord(reported))...)
+	if err != nil || resolved != dir {
+		return errors.New("a different server responded")
+	}
+	return nil
 }
 
 // sameFile reports whether both paths lead to the same existing file or folder.

@@ -8,5 +8,5 @@ d=$(mktemp -d /var/tmp/coffer.XXXXXX)
 trap 'stop >/dev/null 2>&1 || :; rm -rf "$d"' EXIT
 trap 'exit 1' HUP INT PIPE TERM
 cd "$d"
-export TMPDIR="$d" # otherwise, MariaDB deletes the temporary tables of the real server
-[ "$(df -Pk . | awk 'NR == 2 { print $4 }')" -gt "$1" ] || { echo "/var/tmp needs three times the size of the dump" >&2; exit 1; }
+export TMPDIR="$d" # /tmp may be in memory
+[ "$(df -Pk . 2>/dev/null | awk 'NR == 2 { print $4 }')" -gt "$1" ] || { echo "/var/tmp needs three times the size of the dump" >&2; exit 1; }

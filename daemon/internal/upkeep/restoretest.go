@@ -97,7 +97,7 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 		files += n
 		bad += wrong
 
-		if server, ok := apps.Of(folder); ok && s.File() != "" {
+		if server, ok := apps.Of(folder); ok && s.IsStream() {
 			if err := testDump(ctx, repo, s, server, &dumps); err != nil {
 				return Result{}, err
 			}
