@@ -227,7 +227,7 @@ func TestRestoreTargetItself(t *testing.T) {
 	must(t, os.Mkdir(there, 0))
 	must(t, os.Chmod(there, 0o777))
 	if os.Geteuid() == 0 {
-		must(t, os.Chown(there, 1234, 1234))
+		must(t, os.Chown(there, 0, 1234))
 	}
 	restore := func(to string, paths ...string) error {
 		_, err := f.repo.Restore(t.Context(), s, restore.Options{To: to, Paths: paths})
@@ -256,7 +256,7 @@ func TestRestoreTargetItself(t *testing.T) {
 	}
 	var st unix.Stat_t
 	must(t, unix.Stat(there, &st))
-	if os.Geteuid() == 0 && (st.Uid != 1234 || st.Gid != 1234) || time.Since(time.Unix(st.Mtim.Unix())) > time.Minute {
+	if os.Geteuid() == 0 && (st.Uid != 0 || st.Gid != 1234) || time.Since(time.Unix(st.Mtim.Unix())) > time.Minute {
 		t.Errorf("the restore changed the attributes of an existing folder: %+v", st)
 	}
 }

@@ -51,7 +51,10 @@ func (d *Dir) Create(name string) (*File, error) {
 }
 
 // Reopen opens a file previously made by Create for further writing.
-func (d *Dir) Reopen(name string) (*File, error) { return d.write(name, 0) }
+func (d *Dir) Reopen(name string) (*File, error) {
+	// Another user may have put a FIFO in its place.
+	return d.write(name, unix.O_NONBLOCK)
+}
 
 func (d *Dir) write(name string, flags int) (*File, error) {
 	dir, err := d.acquire()

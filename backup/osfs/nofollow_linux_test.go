@@ -1,11 +1,13 @@
 package osfs
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
 
 	"coffer/backup/tree"
+	"coffer/test/need"
 )
 
 // Another user of the directory can replace a new FIFO or device by a symlink. The mode must not be
@@ -44,5 +46,35 @@ func TestApplyFollowsNothing(t *testing.T) {
 	}
 	if st, err := os.Lstat(filepath.Join(dir, "fifo")); err != nil || st.Mode().Perm() != 0o666 {
 		t.Errorf("the FIFO has mode %v, %v; want 0666", st.Mode(), err)
+	}
+}
+
+// A user may swap a name between the moment when a restore examines or creates it, and the call to Apply.
+func TestApplyRefusesSwappedFile(t *testing.T) {
+	need.Root(t)
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "file"), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	d, err := Open(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer d.Close()
+
+	for name, e := range map[string]tree.Entry{
+		"owner":        {Type: tree.File, Mode: 0o644, UID: 54321},
+		"setuid":       {Type: tree.File, Mode: 0o4755},
+		"capabilities": {Type: tree.File, Mode: 0o755, Xattrs: []tree.Xattr{{Name: "security.capability"}}},
+		"FIFO":         {Type: tree.FIFO, Mode: 0o666, UID: 54321},
+		"symlink":      {Type: tree.Symlink, UID: 54321},
+	} {
+		var now tree.Entry
+		if err := d.Apply("file", &e); !errors.Is(err, errReplaced) {
+			t.Errorf("%s: got %v, want a refusal", name, err)
+		}
+		if err := d.Stat("file", &now); err != nil || now.UID != 0 || now.Mode != 0o600 {
+			t.Fatalf("%s: the file has the owner %d and the mode %o, %v", name, now.UID, now.Mode, err)
+		}
 	}
 }

@@ -55,6 +55,20 @@ func IsZFSControl(name string, children []string) bool {
 // A restore does not set this owner.
 const UnknownID = ^uint32(0)
 
+// Nobody is the conventional ID of a user without any rights. Root gives it the symlinks of an unknown user.
+const Nobody = 65534
+
+// AccessACL is the extended attribute that holds a file's ACL on Linux.
+const AccessACL = aclPrefix + "access"
+
+// Privileged reports whether e is a program that runs with more rights than its caller: it has a setuid or setgid bit,
+// or Linux capabilities.
+func Privileged(e *tree.Entry) bool {
+	const setuidOrSetgid = 0o6000
+	isCapability := func(x tree.Xattr) bool { return x.Name == "security.capability" }
+	return e.Type == tree.File && (e.Mode&setuidOrSetgid != 0 || slices.ContainsFunc(e.Xattrs, isCapability))
+}
+
 // Self returns the effective user and group of this process.
 func Self() (uid, gid uint32) { return uint32(os.Geteuid()), uint32(os.Getegid()) }
 

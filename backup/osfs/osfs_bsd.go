@@ -38,17 +38,35 @@ func visibleGroup(id uint32) uint32 { return id }
 // and another process could replace the file at this path.
 func xattrsAt(dirfd int, name string) ([]tree.Xattr, error) { return nil, nil }
 
-// setXattrsAt returns an error if e has extended attributes, because those of symlinks and devices are not set on this
+// node is a symlink, device or FIFO whose attributes are being set. This system can reach it only by its name.
+type node struct {
+	dirfd int
+	name  string
+}
+
+func openNode(dirfd int, name string) (node, error) { return node{dirfd, name}, nil }
+
+func (node) close() {}
+
+func (n node) stat(st *unix.Stat_t) error {
+	return unix.Fstatat(n.dirfd, n.name, st, unix.AT_SYMLINK_NOFOLLOW)
+}
+
+func (n node) chown(uid, gid int) error {
+	return unix.Fchownat(n.dirfd, n.name, uid, gid, unix.AT_SYMLINK_NOFOLLOW)
+}
+
+// setXattrs returns an error if e has extended attributes, because those of symlinks and devices are not set on this
 // system; see xattrsAt.
-func setXattrsAt(_ int, _ string, e *tree.Entry) error {
+func (node) setXattrs(e *tree.Entry) error {
 	if len(e.Xattrs) > 0 {
 		return fmt.Errorf("setting extended attributes: %w", unix.ENOTSUP)
 	}
 	return nil
 }
 
-func chmodAt(dirfd int, name string, mode uint32) error {
-	return unix.Fchmodat(dirfd, name, mode, unix.AT_SYMLINK_NOFOLLOW)
+func (n node) chmod(mode uint32) error {
+	return unix.Fchmodat(n.dirfd, n.name, mode, unix.AT_SYMLINK_NOFOLLOW)
 }
 
 // syncFS flushes all file systems, because this system has no call for a single one.

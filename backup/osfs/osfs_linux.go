@@ -178,42 +178,43 @@ func xattrsAt(dirfd int, name string) ([]tree.Xattr, error) {
 		func(name string, b []byte) (int, error) { return unix.Lgetxattr(p, name, b) })
 }
 
-// setXattrsAt sets the extended attributes of e on the named file in the directory dirfd, and removes any ACLs and
-// "user." attributes that e does not have. It does not follow a symlink.
-func setXattrsAt(dirfd int, name string, e *tree.Entry) error {
-	p := procPath(dirfd, name)
+// node is a symlink, device or FIFO whose attributes are being set. It is an O_PATH descriptor, so that they all go to
+// the same file even if another process replaces its name.
+type node int
+
+// openNode opens the named file in the directory dirfd. It does not follow a symlink.
+func openNode(dirfd int, name string) (node, error) {
+	fd, err := openat(dirfd, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	return node(fd), err
+}
+
+func (n node) close() { unix.Close(int(n)) }
+
+func (n node) stat(st *unix.Stat_t) error { return unix.Fstat(int(n), st) }
+
+func (n node) chown(uid, gid int) error {
+	return unix.Fchownat(int(n), "", uid, gid, unix.AT_EMPTY_PATH)
+}
+
+// chmod goes through /proc, because fchmodat2 requires Linux 6.6.
+func (n node) chmod(mode uint32) error { return unix.Chmod(procPath(int(n), ""), mode) }
+
+// setXattrs sets the extended attributes of e, and removes any ACLs and "user." attributes that e does not have. The
+// link in /proc leads to the node itself, even if that is a symlink.
+func (n node) setXattrs(e *tree.Entry) error {
+	p := procPath(int(n), "")
 	var errs []error
-	for _, name := range extraXattrs(e, func(b []byte) (int, error) { return unix.Llistxattr(p, b) }) {
-		if err := unix.Lremovexattr(p, name); err != nil {
+	for _, name := range extraXattrs(e, func(b []byte) (int, error) { return unix.Listxattr(p, b) }) {
+		if err := unix.Removexattr(p, name); err != nil {
 			errs = append(errs, fmt.Errorf("removing extended attribute %s: %w", name, err))
 		}
 	}
 	for _, x := range e.Xattrs {
-		if err := unix.Lsetxattr(p, x.Name, x.Value, 0); err != nil {
+		if err := unix.Setxattr(p, x.Name, x.Value, 0); err != nil {
 			errs = append(errs, fmt.Errorf("setting extended attribute %s: %w", x.Name, err))
 		}
 	}
 	return errors.Join(errs...)
-}
-
-// chmodAt sets the mode of the named file in the directory dirfd, without following symlinks. It goes through an
-// O_PATH descriptor and /proc, because fchmodat2 requires Linux 6.6.
-func chmodAt(dirfd int, name string, mode uint32) error {
-	fd, err := openat(dirfd, name, unix.O_PATH|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(fd)
-
-	var st unix.Stat_t
-	if err := unix.Fstat(fd, &st); err != nil {
-		return err
-	}
-	if st.Mode&unix.S_IFMT == unix.S_IFLNK {
-		// Another process has replaced the new file.
-		return unix.ELOOP
-	}
-	return unix.Chmod(procPath(fd, ""), mode)
 }
 
 func mknodat(dirfd int, name string, mode uint32, dev uint64) error {

@@ -16,9 +16,6 @@ import (
 
 var processIDs = sync.OnceValues(Self)
 
-// nobody is the conventional ID of a user without any rights.
-const nobody = 65534
-
 // Mkdir makes a directory that only its owner may use.
 func (d *Dir) Mkdir(name string) error {
 	return d.with(func(fd int) error { return unix.Mkdirat(fd, name, 0o700) })
@@ -155,6 +152,9 @@ func (d *Dir) Allow() (was uint32) {
 
 // Apply sets the owner, mode, extended attributes and times of the named entry to those in e. An empty name means the
 // directory itself. If one attribute cannot be set, Apply continues with the others and joins the errors.
+//
+// Because another user may have swapped a named file, root changes neither the owner of a regular file nor makes it
+// [Privileged] in this way. Use [File.Apply] on a new file instead.
 func (d *Dir) Apply(name string, e *tree.Entry) error {
 	return d.with(func(fd int) error {
 		if name == "" {
@@ -169,6 +169,14 @@ func (d *Dir) Apply(name string, e *tree.Entry) error {
 				if err := checkSoleName(fd, name, open); err != nil {
 					return err
 				}
+				err := checkNamed(e, func(now *unix.Stat_t) error { return unix.Fstat(open, now) })
+				if errors.As(err, new(*OwnerError)) {
+					// On a file system without owners, the time is all that can be restored.
+					return errors.Join(err, setTimes(open, timespec(e.Mtime)))
+				}
+				if err != nil {
+					return err
+				}
 				return apply(open, e, false)
 			}
 		}
@@ -177,6 +185,32 @@ func (d *Dir) Apply(name string, e *tree.Entry) error {
 		}
 		return applyAt(fd, name, e)
 	})
+}
+
+var errReplaced = errors.New("refusing to change its owner or mode because another user may have replaced it")
+
+// checkNamed returns an error unless a file that was found by its name may receive the attributes of e. The callback
+// performs stat(2) on the file. If the file has the wrong owner, the error is an [OwnerError].
+func checkNamed(e *tree.Entry, stat func(*unix.Stat_t) error) error {
+	var st unix.Stat_t
+	if err := stat(&st); err != nil {
+		return err
+	}
+	var now tree.Entry
+	fill(&now, &st)
+
+	uid, _ := processIDs()
+	switch {
+	case now.Type != e.Type:
+		return errReplaced
+	case uid != 0 || e.Type != tree.File:
+		return nil
+	case Privileged(e):
+		return errReplaced
+	case now.UID != e.UID && e.UID != UnknownID:
+		return &OwnerError{UID: st.Uid, GID: st.Gid, Err: errReplaced}
+	}
+	return nil
 }
 
 var errHardLink = errors.New("refusing to change its owner or mode as root because it may be a hard link to another file")
@@ -263,25 +297,32 @@ func applyAt(dirfd int, name string, e *tree.Entry) error {
 	// The files of an unknown user stay with root, but package safepath would then trust this user's symlinks.
 	if uid, _ := processIDs(); uid == 0 && e.Type == tree.Symlink && e.UID == UnknownID {
 		e = new(*e)
-		e.UID = nobody
+		e.UID = Nobody
+	}
+
+	file, err := openNode(dirfd, name)
+	if err != nil {
+		return err
+	}
+	defer file.close()
+	if err := checkNamed(e, file.stat); err != nil {
+		return err
 	}
 
 	var errs []error
 	mode := modeOf(e)
-	setOwner := func(uid, gid int) error { return unix.Fchownat(dirfd, name, uid, gid, unix.AT_SYMLINK_NOFOLLOW) }
-	stat := func(now *unix.Stat_t) error { return unix.Fstatat(dirfd, name, now, unix.AT_SYMLINK_NOFOLLOW) }
-	if err := chown(e, false, setOwner, stat); err != nil {
-		errs = append(errs, withOwner(err, stat))
+	if err := chown(e, false, file.chown, file.stat); err != nil {
+		errs = append(errs, withOwner(err, file.stat))
 		mode &^= unix.S_ISUID | unix.S_ISGID
 	}
 
 	// Symlinks have no mode.
 	if e.Type != tree.Symlink {
-		if err := chmodAt(dirfd, name, mode); err != nil {
+		if err := file.chmod(mode); err != nil {
 			errs = append(errs, fmt.Errorf("setting the mode: %w", err))
 		}
 	}
-	if err := setXattrsAt(dirfd, name, e); err != nil {
+	if err := file.setXattrs(e); err != nil {
 		errs = append(errs, err)
 	}
 

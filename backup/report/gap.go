@@ -52,7 +52,7 @@ const (
 	Withheld       GapKind = "withheld"        // files were left out, because restoring them in place would do harm
 	NothingMissing GapKind = "nothing missing" // a restore of missing files has found none
 	Blocked        GapKind = "blocked"         // a restore would refuse to start, for lack of space or because of open files
-	Private        GapKind = "private"         // parent directories were created with mode 0700; this is only ever a note
+	Private        GapKind = "private"         // a new directory or a copy is closed to other users; this is only ever a note
 	Failed         GapKind = "failed"          // any other step has failed
 )
 

@@ -60,6 +60,9 @@ func (r *restorer) makeDir(up *outDir, e *tree.Entry, rel string, keepAttributes
 	if errors.Is(err, errOwn) {
 		return nil
 	}
+	if err == nil && !d.fresh && !keepAttributes {
+		err = r.checkHandover(d, e.UID)
+	}
 	if err != nil {
 		r.log.Failed(d.path, fmt.Errorf("opening or creating the directory: %w", err))
 		return nil
@@ -105,6 +108,9 @@ func (r *restorer) openDir(up, d *outDir) error {
 	if err != nil {
 		return err
 	}
+	if err := r.checkOwner(d.Dir, d.entry.UID); err != nil {
+		return err
+	}
 	r.noteExistingDir(d, &old)
 	return nil
 }
@@ -122,6 +128,18 @@ func (r *restorer) createDir(up, d *outDir) (err error) {
 	d.Dir, err = up.Dir.Dir(d.name)
 	if err != nil {
 		return err
+	}
+
+	// No other user can enter a fresh parent.
+	if !up.fresh {
+		if err := r.checkCreated(d.Dir); err != nil {
+			return err
+		}
+
+		// The tag is for [mayBeRenamed]. Some file systems have no modes.
+		if isRoot() {
+			_ = d.Chmod(unfinishedDirMode)
+		}
 	}
 	d.ownsNewFiles = d.OwnsNew()
 	return nil
@@ -260,7 +278,7 @@ func (r *restorer) decide(d *outDir, e *tree.Entry) (decision, error) {
 	}
 
 	attributesMatch := d.Details(e.Name, &old) == nil && sameAttributes(e, &old)
-	if !r.mayStay(&old, attributesMatch) {
+	if (!attributesMatch && !r.mayAdopt(d, e, &old)) || !r.mayStay(&old, attributesMatch) {
 		return decision{write: true, existing: existing}, nil
 	}
 	if !attributesMatch {

@@ -26,13 +26,28 @@ type outFile struct {
 	users   int        // of file
 	created bool
 
-	inode    uint64 // inode of the file with the tempName, while it is closed
-	closeErr error  // why the file lacks data that was written before it was closed
+	closedAs fileIdentity // of the file with the tempName, while it is closed
+	closeErr error        // why the file lacks data that was written before it was closed
 
 	replaces fileVersion // the existing file when this file was planned
 
 	recorded   bool // the file is in the undo log
 	inDatabase bool // it belongs to a database, and keeps its tempName when it is complete
+}
+
+// fileIdentity recognizes a file when it is opened again. The inode is not enough, because a user who deletes the file
+// and creates their own usually gets the same number.
+type fileIdentity struct {
+	inode uint64
+	owner uint32
+}
+
+func identify(file *osfs.File) fileIdentity {
+	var e tree.Entry
+	if file.Stat(&e) != nil {
+		return fileIdentity{}
+	}
+	return fileIdentity{file.Inode(), e.UID}
 }
 
 // inProgress reports whether chunks of the file are still to come.
@@ -188,7 +203,7 @@ func (f *outFile) open() (*osfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if file.Inode() != f.inode {
+	if identify(file) != f.closedAs {
 		file.Close()
 		return nil, errConcurrentRestore
 	}
@@ -236,9 +251,9 @@ func (f *outFile) close() {
 		return
 	}
 
-	// open compares the inode, to notice that another restore has replaced the file.
+	// open must notice if another restore or another user has replaced the file.
 	if f.pending.Load() > 0 {
-		f.inode = f.file.Inode()
+		f.closedAs = identify(f.file)
 	}
 	f.closeErr = f.file.Close()
 	f.file = nil

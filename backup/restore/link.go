@@ -116,6 +116,15 @@ func (r *restorer) linkTo(l hardLink) error {
 		if err := l.first.dir.Link(l.first.entry.Name, l.dir.Dir, name); err != nil {
 			return fmt.Errorf("%w: %w", errNoLink, err)
 		}
+
+		// The owner of the first directory may have swapped the file, to get their own into the second one.
+		var linked tree.Entry
+		if err := l.dir.Stat(name, &linked); err != nil {
+			return err
+		}
+		if !r.hasOwner(l.dir, &linked, l.first.entry.UID) {
+			return fmt.Errorf("%w: another user has replaced the first file", errNoLink)
+		}
 		return nil
 	})
 }

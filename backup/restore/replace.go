@@ -66,7 +66,7 @@ func (rd *replacedDir) find(r *restorer, d *outDir) (keptDir, error) {
 
 	kept := keptDir{path: up.path + "/" + d.name}
 	r.undo.add(kept.path, step{Type: tree.Dir})
-	kept.Dir, err = ensureDir(up.Dir, d.name, d.Dir, 0)
+	kept.Dir, err = r.ensureDir(up.Dir, d.name, d.Dir, 0)
 	if err != nil {
 		return kept, err
 	}
@@ -99,7 +99,7 @@ func (rd *replacedDir) make(r *restorer) (k keptDir, err error) {
 		at = r.started.Format("2006-01-02 15.04 ") + strconv.Itoa(n)
 	}
 
-	k.Dir, err = ensureDir(parent, at, rd.top.Dir, 0o700)
+	k.Dir, err = r.ensureDir(parent, at, rd.top.Dir, 0o700)
 	if err != nil {
 		return k, err
 	}
@@ -115,17 +115,26 @@ func (rd *replacedDir) openParent(r *restorer) (*osfs.Dir, error) {
 	if err == nil && existing.Type != tree.Dir {
 		return nil, errors.New("a symlink or file has this name: rename it and restore again")
 	}
-	if !errors.Is(err, fs.ErrNotExist) {
-		return rd.top.Dir.Dir(Replaced)
+	if errors.Is(err, fs.ErrNotExist) {
+		r.undo.add(rd.top.relPathOf(Replaced), step{Type: tree.Dir})
+		return r.ensureDir(rd.top.Dir, Replaced, rd.top.Dir, 0o700)
 	}
-	r.undo.add(rd.top.relPathOf(Replaced), step{Type: tree.Dir})
-	return ensureDir(rd.top.Dir, Replaced, rd.top.Dir, 0o700)
+
+	var top tree.Entry
+	if err := rd.top.Stat("", &top); err != nil {
+		return nil, err
+	}
+	parent, err := rd.top.Dir.Dir(Replaced)
+	if err != nil {
+		return nil, err
+	}
+	return parent, r.checkOwner(parent, top.UID)
 }
 
 // ensureDir opens the named subdirectory, creating it if necessary, and gives it the same owner as the model
 // directory. It sets the permissions to mode. If mode is 0, it copies the model's permissions and adds full access
 // for the owner.
-func ensureDir(in *osfs.Dir, name string, model *osfs.Dir, mode uint32) (*osfs.Dir, error) {
+func (r *restorer) ensureDir(in *osfs.Dir, name string, model *osfs.Dir, mode uint32) (*osfs.Dir, error) {
 	err := in.Mkdir(name)
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return nil, err
@@ -135,13 +144,19 @@ func ensureDir(in *osfs.Dir, name string, model *osfs.Dir, mode uint32) (*osfs.D
 		return nil, err
 	}
 
-	// After an error, the directory stays private.
-	var e tree.Entry
-	if model.Stat("", &e) == nil {
-		e.Mode = cmp.Or(mode, e.Mode|0o700)
-		_ = d.Apply("", &e)
+	var e, now tree.Entry
+	if err := cmp.Or(model.Stat("", &e), d.Stat("", &now)); err != nil {
+		return nil, err
+	}
+	if now.UID != e.UID {
+		if err := r.checkCreated(d); err != nil {
+			return nil, err
+		}
 	}
 
+	// After an error, the directory stays private.
+	e.Mode = cmp.Or(mode, e.Mode|0o700)
+	_ = d.Apply("", &e)
 	return d, nil
 }
 
@@ -159,6 +174,7 @@ func (r *restorer) prepareMove(d *outDir, old *tree.Entry, s step) (keptDir, err
 	r.prepareChange(d)
 	s.Kept = []byte(kept.path + "/" + old.Name)
 	s.Old = old.Inode
+	s.Owner = &old.UID
 	r.undo.add(d.relPathOf(old.Name), s)
 	return kept, nil
 }

@@ -73,6 +73,10 @@ type Options struct {
 	// which the next restore repairs only if Skip does not exclude them.
 	SyncEach bool
 
+	// Private is for a restore to another place, where the directories that protected the files are missing. If the
+	// process is root and other users can enter that place, the top file or directory is restricted to its owner.
+	Private bool
+
 	// Merge lets existing directories keep their attributes.
 	Merge bool
 
@@ -98,6 +102,8 @@ type restorer struct {
 	naming     func() osfs.Naming // of the destination's file system
 	ctx        context.Context
 	buf        []byte
+
+	actualOwners sync.Map // by ownerKey; see ownerAfterRestore
 
 	wants   map[pack.Name]*packWants // chunks that the batch needs
 	waiting int                      // number of chunks in wants
@@ -280,6 +286,10 @@ func (r *restorer) open() (err error) {
 	}
 
 	if r.topIsNew {
+		if err := r.checkTop(0); err != nil {
+			return err
+		}
+
 		// Unlike other steps, this one is logged afterwards, so that a mistyped destination leaves the previous log intact.
 		r.undo.add("", step{Type: tree.Dir, Size: missing})
 
@@ -302,16 +312,27 @@ func (r *restorer) plan(ctx context.Context) error {
 		return report.ErrNeverSaved
 	}
 
+	// The directory of a command's output is invented, and only its owner can read the file.
+	whole := len(r.options.Paths) == 0
+	invented := r.saved.Single && r.saved.TopDir == "/"
+	if (whole || !r.options.Strip) && !invented {
+		if err := r.checkTop(r.owners.users.find(r.saved.Root.UID)); err != nil {
+			return err
+		}
+	}
 	r.dirs = append(r.dirs, r.top)
 
 	// The destination gets the root's attributes if it is a new copy of the root, or if all of it is restored in place.
-	whole := len(r.options.Paths) == 0
 	newRoot := r.topIsNew && (whole || !r.options.Strip)
 	inPlace := whole && r.options.To == r.saved.TopDir && !r.options.Merge
 	if !r.saved.Single && (newRoot || inPlace) {
 		root := *r.saved.Root
 		root.Xattrs = slices.Clone(root.Xattrs)
 		r.owners.apply(&root, &r.log, r.top.path)
+		if err := r.checkHandover(r.top, root.UID); err != nil {
+			return fmt.Errorf("opening %s: %w", r.options.To, err)
+		}
+		r.keepPrivate(&root)
 		r.top.entry = &root
 	}
 
@@ -322,6 +343,14 @@ func (r *restorer) plan(ctx context.Context) error {
 		if err := r.planPath(ctx, p); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// checkTop returns an error unless the destination may stand for a saved directory of the user uid.
+func (r *restorer) checkTop(uid uint32) error {
+	if err := r.checkOwner(r.top.Dir, uid); err != nil {
+		return fmt.Errorf("opening %s: %w", r.options.To, err)
 	}
 	return nil
 }
@@ -374,6 +403,13 @@ func (r *restorer) planPath(ctx context.Context, p string) error {
 
 	if !r.options.Strip || e.Type != tree.Dir {
 		r.adapt(destDir, &e, name)
+		if r.options.Strip {
+			r.keepPrivate(&e)
+			for name, log := range logs {
+				r.keepPrivate(&log)
+				logs[name] = log
+			}
+		}
 		return r.planEntry(ctx, destDir, &e, rel, logs)
 	}
 	r.owners.apply(&e, &r.log, tree.Join(destDir.path, name))
@@ -408,8 +444,13 @@ func (r *restorer) planStripped(ctx context.Context, e *tree.Entry, rel string) 
 		return nil
 	}
 
+	if err := r.checkTop(e.UID); err != nil {
+		return err
+	}
+
 	// A new destination is a copy of this directory.
 	if r.topIsNew && len(r.options.Paths) == 1 {
+		r.keepPrivate(e)
 		r.top.entry = e
 	}
 	return r.planChildren(ctx, r.top, e, rel)

@@ -68,7 +68,8 @@ type step struct {
 	To        []byte    // destination of the restore; a path may contain any bytes
 	Path      []byte    `json:",omitempty"` // below To
 	Kept      []byte    `json:",omitempty"` // where the earlier file goes, below To
-	Old, New  uint64    `json:",omitempty"` // with Kept: inodes of the earlier file and of the restored file
+	Old, New  uint64    `json:",omitempty"` // inodes of the earlier file and, with Kept, of the restored file
+	Owner     *uint32   `json:",omitempty"` // with Kept: of the earlier file; nil in the logs of 1.0.0-rc.2
 	Discarded bool      `json:",omitempty"` // the earlier file is deleted
 	Was       []byte    `json:",omitempty"` // the encoded entry from before the restore, if only attributes change
 	Type      tree.Type `json:",omitempty"` // Type, Size and Time describe the restored file; 0: there is no file
@@ -182,7 +183,7 @@ func (r *undoRecord) addAttributeChange(path string, old, now *tree.Entry) {
 
 	// The encoding needs a valid name, and the destination itself has none.
 	was.Name = "was"
-	r.add(path, step{Was: tree.One(&was), Type: now.Type, Size: now.Size, Time: now.Mtime})
+	r.add(path, step{Was: tree.One(&was), Old: old.Inode, Type: now.Type, Size: now.Size, Time: now.Mtime})
 }
 
 // close closes the undo log; done reports whether the restore ran to the end. One command may run several restores
@@ -376,6 +377,9 @@ func (u *undoer) undo(s *step) error {
 		if err != nil {
 			return unlessGone(err)
 		}
+		if d.isSubstitute(s) {
+			return errChangedSince
+		}
 		d.was = s.Was
 		return nil
 	case p == ".":
@@ -397,6 +401,16 @@ func (u *undoer) undo(s *step) error {
 		return reset(d.Dir, path.Base(p), s, &now)
 	}
 	return u.undoCreation(d, p, s, &now)
+}
+
+// isSubstitute reports whether root would give another directory than the restored one the owner or mode in s.
+func (d *undoDir) isSubstitute(s *step) bool {
+	var now tree.Entry
+	was, _, err := tree.Decode(s.Was)
+	if !isRoot() || s.Old == 0 || err != nil || d.Stat("", &now) != nil {
+		return false // finish reports the errors
+	}
+	return now.Inode != s.Old && (now.UID != was[0].UID || now.Mode != was[0].Mode)
 }
 
 // stat stores the current metadata of the file at path p in *now. It returns the file's parent directory, or nil if
@@ -510,6 +524,8 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statEr
 		return fmt.Errorf("its folder is gone; the file from before the restore is %s", tree.Join(u.to, kept))
 	case isLeftover:
 		return from.Remove(name)
+	case d.isPlanted(&old, s):
+		return fmt.Errorf("left in place because another user has replaced %s", tree.Join(u.to, kept))
 	case gone:
 		err = move((*osfs.Dir).Move, from.Dir, name, d.Dir, name)
 	case s.matches(now):
@@ -530,6 +546,13 @@ func (u *undoer) moveBack(d *undoDir, p string, s *step, now *tree.Entry, statEr
 		u.log.Replaced(tree.Join(u.to, kept), tree.Join(u.to, p))
 	}
 	return nil
+}
+
+// isPlanted reports whether root would move a file into d that belongs neither to the owner of the file which s moved
+// away, nor to the owner of d.
+func (d *undoDir) isPlanted(kept *tree.Entry, s *step) bool {
+	var dir tree.Entry
+	return isRoot() && s.Owner != nil && kept.UID != *s.Owner && (d.Stat("", &dir) != nil || kept.UID != dir.UID)
 }
 
 // exchange replaces a restored file in d with the original, which has the same name in the other directory. If the

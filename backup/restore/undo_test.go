@@ -139,7 +139,7 @@ func TestUndoAttributes(t *testing.T) {
 		must(t, err)
 		must(t, unix.Setxattr(p, "system.posix_acl_access", acl, 0))
 		if os.Geteuid() == 0 {
-			must(t, os.Chown(p, 12, 34))
+			must(t, os.Chown(p, 0, 34))
 		}
 		must(t, os.Chmod(p, info.Mode()))
 	}

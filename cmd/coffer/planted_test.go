@@ -51,3 +51,25 @@ func TestPaperKeyIsNotReadFromFIFO(t *testing.T) {
 	p.says("already exists", exitFailed,
 		"setup", "--yes", "--folder", p.path("files"), "--target", p.path("target"), "--paper-key", p.path("key"))
 }
+
+// Only Anna's home folder kept others from reading her files, and a copy elsewhere lacks that folder.
+func TestRootsCopyInSharedFolderIsPrivate(t *testing.T) {
+	need.Slow(t)
+	need.Root(t)
+	t.Parallel()
+	p := newPerson(t)
+	p.Sh(`chmod 755 . ..; mkdir -m 1777 shared; mkdir -p target anna/letters; echo dear | tee anna/diary >anna/letters/one
+		chmod -R a+rX anna; chmod 700 anna; chown -R 54322 anna; install -d -o 54321 shared/planted/letters`)
+	p.run(exitOK, "setup", "--yes", "--folder", p.path("anna"), "--target", p.path("target"), "--paper-key", p.path("key"))
+	p.run(exitOK, "backup")
+
+	p.says("belongs to the user 54321", exitFailed, "restore", p.path("anna/letters"), "--to", p.path("shared/planted"))
+	p.says("chmod 755", exitOK, "restore", p.path("anna/letters"), "--to", p.path("shared"))
+	p.says("chmod 644", exitOK, "restore", p.path("anna/diary"), "--to", p.path("shared"))
+	p.run(exitOK, "restore", p.path("anna/letters"), "--to", p.path("shared/new"))
+
+	got := p.Sh("cd shared; stat -c '%n %a' letters diary new new/letters; ls planted/letters")
+	if want := "letters 700\ndiary 600\nnew 700\nnew/letters 755\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -131,6 +131,9 @@ func writePart(ctx context.Context, p Part, o RestoreOptions) (Restored, error) 
 	if err == nil && len(parents) > 0 {
 		done.Notes = append(done.Notes, privateParentsNote(parents))
 	}
+	if err == nil && r.Private && madePrivate(p, written) {
+		done.Notes = append(done.Notes, privateCopyNote(written, p.Entry.Mode))
+	}
 
 	discarded := o.Discard && done.Same < done.Files
 	if done.KeptIn != "" || discarded {
@@ -167,6 +170,25 @@ func privateParentsNote(parents []string) report.Gap {
 		Kind: report.Private,
 		Text: fmt.Sprintf("Only you can open %s, which coffer had to create.", human.And(parents)),
 		Hint: advice.Do("If other users or services need access", action.Shell(chmod)),
+	}
+}
+
+// madePrivate reports whether root's copy of p at path is closed to other users, unlike the original.
+func madePrivate(p Part, path string) bool {
+	const others = 0o077
+	if uid, _ := osfs.Self(); uid != 0 || p.Entry.Mode&others == 0 {
+		return false
+	}
+	now, err := osfs.Stat(path)
+	return err == nil && now.Mode&others == 0
+}
+
+// privateCopyNote reports a copy that lacks the original's mode; see [restore.Options.Private].
+func privateCopyNote(path string, mode uint32) report.Gap {
+	return report.Gap{
+		Kind: report.Private,
+		Text: fmt.Sprintf("Only its owner can open %s, because other users can enter the folder around it.", path),
+		Hint: advice.Do("If they may read it", action.Shell(fmt.Sprintf("chmod %o %s", mode, human.ShellPath(path)))),
 	}
 }
 
@@ -223,6 +245,7 @@ func partOptions(p Part, o RestoreOptions) (r restore.Options, written string, e
 		written = filepath.Join(o.To, osfs.FitPath(filepath.Base(o.Path)))
 		r.To = o.To
 		r.Strip = true
+		r.Private = true
 		if v.Entry.Dir() {
 			r.To = written
 		}
