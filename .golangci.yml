@@ -8,8 +8,6 @@ run:
 
 formatters:
   enable: [gofmt]
-  exclusions:
-    paths: [internal/strength/internal/matching] # third-party code
 
 issues:
   max-issues-per-linter: 0
@@ -20,7 +18,6 @@ linters:
   enable: [depguard, forbidigo, govet, staticcheck, unused]
 
   exclusions:
-    paths: [internal/strength/internal/matching] # third-party code
     rules:
       - {path: ^test/need/, linters: [forbidigo]}
       # Test helpers and benchmarks may import anything.
@@ -248,6 +245,3 @@ linters:
         telemetry:
           files: ["!$test", "!${base-path}/{machine,daemon,service,service/endpoint,cmd/*}/*.go"]
           deny: [{pkg: coffer/internal/telemetry}]
-        eager-zxcvbn: # these build their tables during initialization, which slows down every command
-          files: ["!$test"]
-          deny: [{pkg: github.com/trustelem/zxcvbn$}, {pkg: github.com/trustelem/zxcvbn/matching}, {pkg: github.com/trustelem/zxcvbn/frequency}]

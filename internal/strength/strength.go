@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/trustelem/zxcvbn/scoring"
-
-	"coffer/internal/strength/internal/matching"
+	"github.com/trustelem/zxcvbn"
 )
 
 // Password requirements, which rule out passwords that can be guessed in ten attempts. The vault's guess limit does
@@ -52,23 +50,8 @@ func Check(password string, normalize func(string) (string, error), personal ...
 	}
 
 	scored := string(characters[:min(len(characters), maxScored)])
-	if got := score(scored, personal); got < minScore {
+	if got := zxcvbn.PasswordStrength(scored, personal).Score; got < minScore {
 		return fmt.Errorf("%w: its strength is %d of 4 but must be %d", ErrWeak, got, minScore)
 	}
 	return nil
-}
-
-// score rates a password from 0 to 4. It reimplements zxcvbn.PasswordStrength on top of our patched copy of zxcvbn's
-// matching package, because importing the original function would also initialize the unpatched package.
-func score(password string, personal []string) int {
-	matches := matching.Omnimatch(password, personal)
-	guesses := scoring.MostGuessableMatchSequence(password, matches, false).Guesses
-
-	thresholds := []float64{1e3 + 5, 1e6 + 5, 1e8 + 5, 1e10 + 5}
-	for score, threshold := range thresholds {
-		if guesses < threshold {
-			return score
-		}
-	}
-	return len(thresholds)
 }
