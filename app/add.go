@@ -14,6 +14,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/machine/setup"
@@ -48,7 +49,7 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 
 	// Collect the entries to add. With a command or --before, the user takes care of applications themselves.
 	missing := onlyThisFolder.Folders
-	var notes machine.Findings
+	var notes problem.List
 	if len(folder.Command) == 0 && folder.Before == "" {
 		missing, notes = setup.WithApps(ctx, m.Settings, folder)
 	} else if _, err := folderAt(m.Settings, withDefaults.Path); err == nil {
@@ -57,8 +58,8 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 
 	var gaps []report.Gap
 	for _, n := range notes {
-		if n.State != "ok" {
-			gaps = append(gaps, report.Gap{Kind: report.Failed, Text: human.Sentence(n.Text), Hint: n.Fix})
+		if n.Severity != problem.Passed {
+			gaps = append(gaps, report.Gap{Kind: report.Failed, Text: n.Text, Hint: n.Hint})
 		}
 	}
 	switch {
@@ -87,7 +88,7 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 	// The folder itself may not be among the new entries: it was there already, or a dump has replaced it.
 	if missing[0].Path == folder.Path {
 		a.noteOverlap(m.Settings, withDefaults)
-		a.tellFindings(machine.SharesLeftOut(append(slices.Clone(m.Settings.Folders), withDefaults)))
+		a.tellProblems(machine.SharesLeftOut(append(slices.Clone(m.Settings.Folders), withDefaults)))
 		added := withDefaults.Name + " will be backed up from now on."
 		var tryIt advice.Hint
 		if next := setup.NextRun(withDefaults, time.Now()); !next.IsZero() {
@@ -99,8 +100,8 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 		err = a.ReportGaps(gaps)
 	}
 	for _, n := range notes {
-		if n.State == "ok" {
-			a.tell(ask.Done, n.Text+".", n.Fix)
+		if n.Severity == problem.Passed {
+			a.tell(ask.Done, n.Text, n.Hint)
 		}
 	}
 	return err

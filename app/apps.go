@@ -11,6 +11,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/apps"
 	"coffer/machine/history"
@@ -50,10 +51,10 @@ func (a *App) offerDumps(ctx context.Context, f *SetupOptions, settings *config.
 		}
 
 		a.working("Testing the dump")
-		var notes machine.Findings
+		var notes problem.List
 		dump, works := setup.TryDump(ctx, settings, s, nil, &notes)
 		if !works {
-			a.tellFindings(notes)
+			a.tellProblems(notes)
 			continue
 		}
 		settings.Folders = append(settings.Folders, dump)

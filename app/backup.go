@@ -19,6 +19,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/service"
@@ -67,7 +68,7 @@ func (a *App) Backup(
 	}
 
 	result, err := a.reportBackups(results)
-	a.tellFindings(checkup.Omissions(m, folders))
+	a.tellOpenProblems(m, folders)
 
 	// Without the service, nothing else notices that a disk was plugged in.
 	for _, t := range m.Targets() {
@@ -76,6 +77,16 @@ func (a *App) Backup(
 		}
 	}
 	return result, err
+}
+
+// tellOpenProblems shows the machine's problems after a backup of the given folders, for users who never look at the
+// status. It leaves out those of other folders, and those that the backup's own report has covered.
+func (a *App) tellOpenProblems(m *machine.Machine, folders []config.Folder) {
+	reported := []problem.Kind{problem.Ransomware, problem.MassDeletion, checkup.KindDiffered}
+	a.tellProblems(slices.DeleteFunc(new(checkup.Monitor).Problems(m).Ranked(), func(p problem.Problem) bool {
+		backedUp := slices.ContainsFunc(folders, func(f config.Folder) bool { return f.Name == p.Folder })
+		return slices.Contains(reported, p.Kind) || (p.Folder != "" && !backedUp)
+	}))
 }
 
 // chosenFolders maps paths to configured backup folders. A path selects the folder that it belongs to, plus any
@@ -170,8 +181,8 @@ func (a *App) backupByService(
 	return all, err
 }
 
-// backupHere backs up each folder to each target without the service, and reports findings about the targets and
-// keys. Failed backups are included in the results; an error is returned only if ctx is done.
+// backupHere backs up each folder to each target without the service, and records the results for the
+// status. Failed backups are included in the results; an error is returned only if ctx is done.
 func (a *App) backupHere(
 	ctx context.Context, m *machine.Machine, folders []config.Folder, q daemon.BackupRequest,
 ) ([]Saved, error) {
@@ -195,6 +206,9 @@ func (a *App) backupHere(
 			meter.Stop()
 			if ctx.Err() != nil {
 				return
+			}
+			if name == t.Name {
+				a.record(daemon.Attempt{Target: t, Folder: f.Name, Began: began, Snapshot: s, Report: report, Err: t.Explain(err)})
 			}
 			if errors.Is(err, disk.ErrNotMounted) {
 				err = fmt.Errorf("%s is not backed up to %q: %w", f.Name, name, t.Away())
@@ -224,12 +238,15 @@ func (a *App) backupHere(
 		if t.BackupKeys().NeedsNewBackups() && !slices.ContainsFunc(all, away) {
 			run(t, machine.NewKeyName(t.Name), t.BackupWithNewKey)
 		}
-		a.tellFindings(checkup.Deleted(t))
-		a.tellFindings(machine.Forecast(t))
 	}
-
-	a.tellFindings(append(checkup.Keys(m), machine.SharesLeftOut(m.Settings.Folders)...))
 	return all, ctx.Err()
+}
+
+// record saves the outcome of a backup for the status. The backup itself is unaffected if that fails.
+func (a *App) record(attempt daemon.Attempt) {
+	if err := daemon.RecordBackup(attempt); err != nil {
+		a.note("The status will not know of this backup: %v.", err)
+	}
 }
 
 // sharesLast moves the targets on network shares to the end, so that a hung share does not delay the others.

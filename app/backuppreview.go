@@ -50,7 +50,7 @@ func (a *App) PreviewBackup(ctx context.Context, m *machine.Machine, paths []str
 		}
 	}
 
-	a.tellFindings(checkup.Omissions(m, folders))
+	a.tellProblems(checkup.Omissions(m, folders))
 	a.note("This was a dry run. Nothing was saved.")
 	return &BackupResult{Outcome: OutcomeOf(gaps), Previews: previews}, a.ReportGaps(gaps)
 }

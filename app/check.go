@@ -11,12 +11,14 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/service"
 	"coffer/service/endpoint"
@@ -113,7 +115,7 @@ func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*
 		}
 		t.Parity().Complete(ctx, checked, parityLimit)
 		if t.Parity().RepairedSince(began) {
-			a.tellFindings([]machine.Finding{t.Parity().Degraded()})
+			a.tellProblems(problem.List{t.Parity().Degraded()})
 		}
 	}
 
@@ -130,12 +132,15 @@ func (a *App) Check(ctx context.Context, m *machine.Machine, f *CheckOptions) (*
 	return &CheckResult{Outcome: outcomeAfter(err), Targets: all}, err
 }
 
-// noteIntact tells the service, if it is running, that t has passed a full check, so that the service stops warning
-// about damage there.
+// noteIntact records that t has passed a full check, so that the damage that the service's tasks have found there is no
+// longer reported.
 func (a *App) noteIntact(ctx context.Context, t *machine.Target) {
 	err := service.NewClient(t.Machine.Settings.Control).NoteIntact(ctx, t.Name)
-	if err != nil && !errors.Is(err, service.ErrNotRunning) {
-		a.note("The service did not receive this result: %v.", err)
+	if errors.Is(err, service.ErrNotRunning) {
+		err = daemon.RecordIntact(t)
+	}
+	if err != nil {
+		a.note("The status will not know of this result: %v.", err)
 	}
 }
 

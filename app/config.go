@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"coffer/backup/report"
 	"coffer/internal/action"
@@ -13,6 +14,7 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/notify"
 	"coffer/keyring"
+	"coffer/machine"
 	"coffer/service"
 )
 
@@ -78,5 +80,31 @@ func (a *App) TestSettings(ctx context.Context) error {
 	case err != nil:
 		return err
 	}
-	return a.concludeTest(told, KeyGaps(u))
+	return a.concludeTest(told, a.settingsGaps(ctx, u))
+}
+
+// settingsGaps returns the reasons why backups would fail with the valid settings u: a key that cannot be loaded, or a
+// storage class that a bucket refuses. Only a write tests the latter, because providers have classes of their own.
+func (a *App) settingsGaps(ctx context.Context, u *config.User) []report.Gap {
+	hasClass := func(t config.Target) bool { return t.StorageClass != "" }
+	gaps := KeyGaps(u)
+	if len(gaps) > 0 || !slices.ContainsFunc(u.Targets, hasClass) {
+		return gaps
+	}
+
+	m, err := a.Open()
+	if err != nil {
+		return []report.Gap{gapOf(report.Failed, err)}
+	}
+	for _, t := range m.Targets() {
+		if !hasClass(t.Target) {
+			continue
+		}
+		if _, err := machine.Probe(ctx, t.Backend()); err != nil && !errors.Is(err, machine.ErrCannotDelete) {
+			err = fmt.Errorf("%q did not accept a test object of the storage class %q: %w", t.Name, t.StorageClass, err)
+			hint := errhint.Of(err).Or(advice.Do("Check storage_class", action.EditSettings))
+			gaps = append(gaps, report.Gap{Kind: report.Failed, Text: human.Sentence(err.Error()), Hint: hint})
+		}
+	}
+	return gaps
 }

@@ -60,7 +60,7 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 
 	// Without IDs, --undo applies to the targets at which another machine has deleted backups.
 	if f.Undo && len(ids) == 0 {
-		targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(checkup.Deleted(t)) == 0 })
+		targets = slices.DeleteFunc(targets, func(t *machine.Target) bool { return len(checkup.DeletedBackups(t)) == 0 })
 		if len(targets) == 0 {
 			return nil, errhint.Do(Usagef("which backups?"),
 				"Pass the IDs you used to delete them", action.Unforget.For("ID"))
@@ -155,7 +155,7 @@ func (a *App) forgetAt(
 			t.Name, human.Count(len(r.Deleted), "backup"), verb, human.Count(r.Kept, "backup"), human.Size(r.Freed))
 	}
 	if r.Freed > 0 {
-		a.tellFindings(checkup.Bucket(ctx, t))
+		a.tellProblems(checkup.Bucket(ctx, t))
 	}
 	if f.FreeNow && len(ids) == 0 && t.Space().Full() {
 		a.next(advice.Do(fmt.Sprintf("%q was full at the last backup. If you need more space", t.Name),
@@ -198,8 +198,8 @@ func (a *App) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.
 			a.say("%s: %v.", t.Name, err)
 			break
 		}
-		if deleted := checkup.Deleted(t); errors.Is(err, maintenance.ErrDeleted) && len(deleted) > 0 {
-			err = errhint.Advise(fmt.Errorf("no space was freed because %s", deleted[0].Text), deleted[0].Fix)
+		if deleted := checkup.DeletedBackups(t); errors.Is(err, maintenance.ErrDeleted) && len(deleted) > 0 {
+			err = errhint.Advise(maintenance.ErrDeleted, advice.Say(deleted[0].Text).Then(deleted[0].Hint))
 		}
 		if a.excuseRetired(repo, err) != nil {
 			return freed, repo.Explain(err)

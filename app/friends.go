@@ -16,6 +16,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/sheet"
@@ -26,7 +27,7 @@ import (
 // VaultState is the result of a check of the vault.
 type VaultState struct {
 	*client.Report
-	Findings []machine.Finding
+	Checks problem.List
 }
 
 // CheckVault checks the vault of m.
@@ -36,10 +37,10 @@ func CheckVault(ctx context.Context, m *machine.Machine) (*VaultState, error) {
 
 // vaultState combines the report and findings from [checkup.Vault] into a VaultState. A nil report yields an error:
 // either the check failed or this machine has no vault.
-func vaultState(r *client.Report, found []machine.Finding) (*VaultState, error) {
+func vaultState(r *client.Report, found problem.List) (*VaultState, error) {
 	switch {
 	case r != nil:
-		return &VaultState{Report: r, Findings: found}, nil
+		return &VaultState{Report: r, Checks: found}, nil
 	case len(found) > 0:
 		return nil, errorOf(found[0])
 	}
@@ -50,23 +51,23 @@ func vaultState(r *client.Report, found []machine.Finding) (*VaultState, error) 
 // wrap a call to [CheckVault].
 func (a *App) reportVault(state *VaultState, err error) (*VaultState, error) {
 	if err == nil {
-		a.tellVaultFindings(state.Findings)
+		a.tellVaultProblems(state.Checks)
 	}
 	return state, err
 }
 
 // errorOf converts a failed check to an error, with its fix as the hint.
-func errorOf(f machine.Finding) error { return errhint.Advise(errors.New(f.Text), f.Fix) }
+func errorOf(f problem.Problem) error { return errhint.Advise(errors.New(f.Text), f.Hint) }
 
 // VaultMessage converts a finding about the vault to a message. It drops any advice to run "coffer friends", because
 // that command would only show the same finding again.
-func VaultMessage(f machine.Finding) ask.Message {
+func VaultMessage(f problem.Problem) ask.Message {
 	listsFriends := func(s advice.Step) bool { return s.Action.Is(action.ShowFriends) }
-	hint := slices.DeleteFunc(slices.Clone(f.Fix), listsFriends)
-	return ask.Message{Tone: ToneOf(f), Text: human.Sentence(f.Text), Hint: hint}
+	hint := slices.DeleteFunc(slices.Clone(f.Hint), listsFriends)
+	return ask.Message{Tone: ToneOf(f), Text: f.Text, Hint: hint}
 }
 
-func (a *App) tellVaultFindings(found []machine.Finding) {
+func (a *App) tellVaultProblems(found problem.List) {
 	for _, f := range found {
 		a.Frontend.Tell(VaultMessage(f))
 	}

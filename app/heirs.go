@@ -20,6 +20,7 @@ import (
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/sheet"
@@ -36,7 +37,7 @@ func (a *App) heirsFlow(ctx context.Context) error {
 	if method.Kit == nil {
 		return a.MakeHeirSheets(ctx, m, "")
 	}
-	a.tellFindings(m.HeirsFindings())
+	a.tellProblems(m.CheckHeirs())
 
 	var people []ask.Choice
 	for i, name := range m.Settings.Heirs.Names() {
@@ -129,17 +130,17 @@ func (a *App) heirsChanged(ctx context.Context, m *machine.Machine, done string,
 	}
 
 	var gaps []report.Gap
-	var others []machine.Finding
-	for _, f := range m.HeirsFindings() {
-		if f.Check == machine.OutdatedSheets {
-			gaps = append(gaps, report.Gap{Kind: report.Failed, Text: human.Sentence(f.Text)})
+	var others problem.List
+	for _, f := range m.CheckHeirs() {
+		if f.Kind == machine.OutdatedSheets {
+			gaps = append(gaps, report.Gap{Kind: report.Failed, Text: f.Text})
 		} else {
 			others = append(others, f)
 		}
 	}
 	incomplete := a.conclude(done, done, gaps, next...)
 
-	a.tellFindings(others)
+	a.tellProblems(others)
 	return incomplete
 }
 

@@ -74,7 +74,7 @@ func (a *App) TryKey(ctx context.Context, m *machine.Machine, file string) (err 
 
 	a.Done("Correct.")
 	if file == "" {
-		a.tellFindings(sheet.Findings(m))
+		a.tellProblems(sheet.Problems(m))
 	}
 	return nil
 }

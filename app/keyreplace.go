@@ -13,6 +13,7 @@ import (
 	"coffer/internal/ask"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/keyring/getkey"
 	"coffer/machine"
@@ -33,8 +34,8 @@ type ReplaceKeyOptions struct {
 // ReplaceKeyResult is the output of "key replace" with --json.
 type ReplaceKeyResult struct {
 	Outcome
-	Card     string            `json:"card,omitempty"`     // the line on the new card, if there is a new password
-	Findings []machine.Finding `json:"findings,omitempty"` // the targets that still have the old key
+	Card     string       `json:"card,omitempty"`     // the line on the new card, if there is a new password
+	Problems problem.List `json:"problems,omitempty"` // the targets that still have the old key
 }
 
 // ReplaceKey rotates the backup key after explaining the cost and asking for confirmation. It then reloads the service,
@@ -51,7 +52,7 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 		err := a.syncKeyToTargets(ctx, m,
 			f.PaperKey+" contains the key that is in use. For another new key, choose a new file.")
 		err = errors.Join(err, a.ReloadService(ctx, m.Settings))
-		return &ReplaceKeyResult{Outcome: outcomeAfter(err), Findings: checkup.Keys(m)}, err
+		return &ReplaceKeyResult{Outcome: outcomeAfter(err), Problems: checkup.Keys(m)}, err
 	case f.PaperKey != "":
 		if _, err := PaperKeyPath(m.Settings, f.PaperKey); err != nil {
 			return nil, err
@@ -89,7 +90,7 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 	if asks && ctx.Err() == nil {
 		err = errors.Join(err, a.offerMove(ctx, m))
 	}
-	answer := ReplaceKeyResult{Outcome: outcomeAfter(err), Findings: append(checkup.Keys(m), checkup.Vote(m)...)}
+	answer := ReplaceKeyResult{Outcome: outcomeAfter(err), Problems: append(checkup.Keys(m), checkup.Vote(m)...)}
 	if f.Password.registration != nil {
 		answer.Card = f.Password.registration.Card.String()
 	}
@@ -166,10 +167,10 @@ func (a *App) newKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyOptio
 // belongs to the vault, the group of servers that protects passwords. It returns an error if the check fails.
 func (a *App) noteOldVote(m *machine.Machine) error {
 	found := checkup.Vote(m)
-	if len(found) > 0 && found[0].State == "failed" {
+	if len(found) > 0 && found[0].Severity == problem.Error {
 		return errorOf(found[0])
 	}
-	a.tellVaultFindings(found)
+	a.tellVaultProblems(found)
 	return nil
 }
 
@@ -193,7 +194,7 @@ func (a *App) syncKeyToTargets(ctx context.Context, m *machine.Machine, done str
 	for _, t := range offline {
 		a.pending("%q %s. Until its next backup, only the old key opens it.", t.Name, whyUnreachable(t))
 	}
-	a.tellFindings(checkup.Keys(m))
+	a.tellProblems(checkup.Keys(m))
 	return incomplete
 }
 

@@ -16,7 +16,7 @@ import (
 // machine's name.
 func (a *App) Off(ctx context.Context, m *machine.Machine, yes bool) error {
 	// The newest paper key may not open all backups yet.
-	a.tellFindings(append(checkup.Keys(m), sheet.Findings(m)...))
+	a.tellProblems(append(checkup.Keys(m), sheet.Problems(m)...))
 
 	if !yes {
 		if !a.Interactive {

@@ -197,7 +197,7 @@ func (a *App) storeCardOrRecovery(ctx context.Context, f *PasswordOptions, m *ma
 		if err := m.KeepCard(ctx, f.registration.Card); err != nil {
 			a.warn("%s", human.Sentence(err.Error()))
 		}
-		a.tellFindings(m.OldCards(f.registration.Card))
+		a.tellProblems(m.OldCards(f.registration.Card))
 		return nil
 	}
 	if f.recovered == nil {
@@ -304,7 +304,7 @@ func (a *App) ShowCard(ctx context.Context, m *machine.Machine, renew bool) (cli
 	}
 
 	a.say("Your card:   %s", card)
-	a.tellFindings(m.OldCards(card))
+	a.tellProblems(m.OldCards(card))
 
 	return card, sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, card))
 }
@@ -317,7 +317,7 @@ func (a *App) giveCard(ctx context.Context, m *machine.Machine, renew bool) erro
 		return err
 	}
 
-	a.tellFindings(m.OldCards(card))
+	a.tellProblems(m.OldCards(card))
 	if renew {
 		return a.completeSheet(ctx, m, &card)
 	}
@@ -413,6 +413,6 @@ func (a *App) RenewPassword(ctx context.Context, m *machine.Machine) error {
 		return err
 	}
 	_, found := checkup.Vault(ctx, m, 0)
-	a.tellVaultFindings(found)
+	a.tellVaultProblems(found)
 	return nil
 }

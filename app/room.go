@@ -254,7 +254,7 @@ func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choic
 	}
 
 	a.Done("%s", describeFreed(ctx, t, freed.gain()))
-	a.tellFindings(checkup.Bucket(ctx, t))
+	a.tellProblems(checkup.Bucket(ctx, t))
 	return a.useNewRoom(ctx, t)
 }
 

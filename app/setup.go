@@ -18,6 +18,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/checkup"
@@ -113,13 +114,13 @@ func (a *App) Setup(ctx context.Context, f *SetupOptions) (*SetupResult, error) 
 
 // warnInSetup shows the warnings found during setup. A fully interactive setup omits the suggested commands, because
 // the status shows them later.
-func (a *App) warnInSetup(f *SetupOptions, found []machine.Finding) {
+func (a *App) warnInSetup(f *SetupOptions, found problem.List) {
 	for _, finding := range found {
-		hint := finding.Fix
+		hint := finding.Hint
 		if a.guided(f) {
 			hint = hint.WithoutActions()
 		}
-		a.tell(ask.Warning, human.Sentence(finding.Text), hint)
+		a.tell(ask.Warning, finding.Text, hint)
 	}
 }
 
@@ -234,10 +235,10 @@ func (a *App) protectKey(ctx context.Context, f *SetupOptions, plan *setupPlan) 
 	shares := machine.SharesLeftOut(whole.Folders)
 	if a.guided(f) {
 		for i := range shares {
-			shares[i].Fix = advice.Say("You can add it as a folder later.")
+			shares[i].Hint = advice.Say("You can add it as a folder later.")
 		}
 	}
-	a.tellFindings(shares)
+	a.tellProblems(shares)
 
 	plan.methods, err = a.chooseUnlockMethods(ctx, f, whole, plan.key)
 	return err
@@ -385,7 +386,7 @@ func (a *App) startBackups(
 	case errors.Is(err, service.ErrNoSystemd):
 		ready.text = "Ready. This machine has no systemd, so start the service yourself: " + service.Command("start").String()
 	case errors.Is(err, service.ErrOnlyAtLogin):
-		a.tellFindings([]machine.Finding{{Text: err.Error(), Fix: errhint.Of(err)}})
+		a.tell(ask.Warning, human.Sentence(err.Error()), errhint.Of(err))
 	case err != nil:
 		again := errhint.Of(err).Or(advice.Do("Try again", action.StartService))
 		incomplete = a.ReportGaps([]report.Gap{gapOf(report.Failed, errhint.Advise(err, again))})

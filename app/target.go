@@ -95,7 +95,7 @@ func (a *App) AddTarget(ctx context.Context, m *machine.Machine, o TargetOptions
 		return err
 	}
 	a.warnOfSharedCard(added)
-	a.tellFindings(checkup.DiskRisk(added))
+	a.tellProblems(checkup.DiskRisk(added))
 	a.prepareNewTarget(ctx, added, need, o.Programs)
 
 	if err := updateMetadata(ctx, added.Machine); err != nil {

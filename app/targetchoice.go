@@ -387,7 +387,7 @@ func (a *App) readsBackups(ctx context.Context, t config.Target, access, secret 
 // bytes. If the target is a disk that any computer can read, it also copies the standalone restore programs there. In
 // non-interactive mode, they are copied only if the programs parameter is true.
 func (a *App) prepareNewTarget(ctx context.Context, t *machine.Target, need int64, programs bool) {
-	a.tellFindings(checkup.Bucket(ctx, t))
+	a.tellProblems(checkup.Bucket(ctx, t))
 
 	// Only warn, because the files may fit after compression.
 	if free, err := t.Backend().Free(ctx); err == nil && free < need {

@@ -361,7 +361,7 @@ func (a *App) addCopy(ctx context.Context, m *machine.Machine, t config.Target, 
 // recovery no longer needs the old target.
 func (a *App) equipMovedTarget(ctx context.Context, t, old *machine.Target) {
 	const programs = true
-	a.tellFindings(checkup.DiskRisk(t))
+	a.tellProblems(checkup.DiskRisk(t))
 	a.prepareNewTarget(ctx, t, 0, programs)
 	a.warnOfSharedCard(t)
 

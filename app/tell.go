@@ -7,8 +7,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/human"
-	"coffer/machine"
-	"coffer/machine/checkup"
+	"coffer/internal/problem"
 )
 
 // tell reports a message with a hint, which may be nil.
@@ -79,20 +78,20 @@ func (a *App) tellError(err error) {
 	a.tell(ask.Failure, human.Sentence(err.Error()), remedy)
 }
 
-// tellFindings reports the results of checks.
-func (a *App) tellFindings(all []machine.Finding) {
-	for _, f := range all {
-		a.tell(ToneOf(f), human.Line(human.Sentence(f.Text)), f.Fix)
+// tellProblems reports the results of checks.
+func (a *App) tellProblems(all problem.List) {
+	for _, p := range all {
+		a.tell(ToneOf(p), human.Line(p.Text), p.Hint)
 	}
 }
 
-// ToneOf returns the tone in which a finding is presented.
-func ToneOf(f machine.Finding) ask.Tone {
-	switch {
-	case f.Check == checkup.Joining:
-		return ask.Pending
-	case f.State == "ok":
+// ToneOf returns the tone in which the result of a check is presented.
+func ToneOf(p problem.Problem) ask.Tone {
+	switch p.Severity {
+	case problem.Passed:
 		return ask.Done
+	case problem.Info:
+		return ask.Pending
 	}
 	return ask.Warning
 }

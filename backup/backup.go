@@ -23,6 +23,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 
 	"go.uber.org/zap"
 
@@ -116,7 +117,22 @@ func (r *Repo) Restore(ctx context.Context, s *snapshot.Snapshot, o restore.Opti
 
 	rep, err := restore.Run(ctx, r.Store, restoreSource(s), o)
 	r.metrics.restored.Add(float64(rep.Bytes))
+	r.noteDamage(rep.Failed)
 	return rep, err
+}
+
+// noteDamage records the damage that has kept a restore from reading files, if any.
+func (r *Repo) noteDamage(failed []report.FileError) {
+	if !slices.ContainsFunc(failed, func(f report.FileError) bool { return f.Cause == report.CauseDamaged }) {
+		return
+	}
+
+	// If no pack is to blame, the index does not list the data.
+	objects := r.Store.LostObjects()
+	if len(objects) == 0 {
+		objects = []string{store.IndexDir}
+	}
+	r.NoteDamage(objects, nil)
 }
 
 // Preview calls visit for each file that [Repo.Restore] would change; see [restore.Preview].

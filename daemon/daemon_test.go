@@ -25,6 +25,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/test/need"
 	"coffer/upstream"
@@ -255,7 +256,7 @@ func alone(state string) *setup {
 	u := &config.User{StateDir: state, Targets: []config.Target{{URL: "https://"}},
 		Notify: config.Notify{Remind: config.Interval(3 * 24 * time.Hour), Desktop: new(false)}}
 	c := &setup{Config: Config{Machine: &machine.Machine{Settings: u, Log: zap.NewNop()}, Metrics: prometheus.NewRegistry(),
-		Problems: func() []Problem { return nil }, system: realSystem}}
+		Problems: func() problem.List { return nil }, system: realSystem}}
 	c.system.plan = func(*machine.Machine) plan { return c.plan }
 	c.hold = func(context.Context, config.Power) string { return "" }
 	return c
@@ -1314,7 +1315,7 @@ func TestFailedPendingCommandIsProblem(t *testing.T) {
 		}
 		b := begin(t, state, func(_ bench, c *setup) { c.shell = shell }, docs)
 		reported := func() bool {
-			return slices.ContainsFunc(b.Status().Problems, func(p Problem) bool { return p.Kind == "command" })
+			return slices.ContainsFunc(b.Status().Problems, func(p problem.Problem) bool { return p.Kind == "command" })
 		}
 
 		time.Sleep(time.Second)

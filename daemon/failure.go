@@ -12,7 +12,7 @@ import (
 	"coffer/daemon/internal/upkeep"
 	"coffer/internal/advice"
 	"coffer/internal/errhint"
-	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/machine/apps"
 	"coffer/upstream"
 )
@@ -25,11 +25,11 @@ const (
 
 // failed describes the failures of a backup or task since it last succeeded.
 type failed struct {
-	Failures int          `json:"failures,omitempty"`
-	Error    string       `json:"error,omitempty"` // of the last failure, as the fields below
-	Hint     advice.Hint  `json:"hint,omitempty"`
-	Cause    notify.Cause `json:"cause,omitempty"`
-	Found    bool         `json:"found,omitempty"` // it was a [upkeep.Damage]
+	Failures int           `json:"failures,omitempty"`
+	Error    string        `json:"error,omitempty"` // of the last failure, as the fields below
+	Hint     advice.Hint   `json:"hint,omitempty"`
+	Cause    problem.Cause `json:"cause,omitempty"`
+	Found    bool          `json:"found,omitempty"` // it was a [upkeep.Damage]
 }
 
 // add records err as the latest failure and returns the delay before the next attempt, which doubles with each
@@ -44,15 +44,15 @@ func (f *failed) add(err error) time.Duration {
 
 	switch {
 	case errors.Is(err, upstream.ErrDenied):
-		f.Cause = notify.CauseAccess
+		f.Cause = problem.CauseAccess
 	case errors.Is(err, upstream.ErrFull):
-		f.Cause = notify.CauseFull
+		f.Cause = problem.CauseFull
 	case errors.Is(err, syscall.EROFS):
-		f.Cause = notify.CauseReadOnly
+		f.Cause = problem.CauseReadOnly
 	case errors.Is(err, apps.ErrNoOutput), errors.As(err, new(*backup.ShrunkError)):
-		f.Cause = notify.CauseDump
+		f.Cause = problem.CauseDump
 	case errors.Is(err, report.ErrVersion):
-		f.Cause = notify.CauseNewer
+		f.Cause = problem.CauseNewer
 		f.Hint = report.UpdateHint
 	}
 

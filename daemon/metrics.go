@@ -3,10 +3,10 @@ package daemon
 import (
 	"time"
 
+	"coffer/internal/problem"
+
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-
-	"coffer/internal/notify"
 )
 
 // metrics holds the counters, while [collector] provides the gauges. Labels never contain folder names, because every
@@ -90,12 +90,9 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 	gauge("paused", "1 while backups are paused.", nil, flag(st.Paused))
 
 	// Alerting rules need these series to exist before the first problem occurs.
-	problems := map[notify.ProblemKind]int{notify.Late: 0, notify.Failing: 0, notify.Settings: 0}
+	problems := map[problem.Kind]int{problem.Late: 0, problem.Failing: 0, problem.Settings: 0}
 	for _, p := range st.Problems {
-		// A mass deletion is informational and requires no action.
-		if p.Kind != notify.MassDeletion {
-			problems[p.Kind]++
-		}
+		problems[p.Kind]++
 	}
 	for kind, n := range problems {
 		gauge("problems", "Problems that need attention.", prometheus.Labels{"kind": string(kind)}, float64(n))

@@ -91,10 +91,7 @@ func (s targetStore) LastComplete(ctx context.Context, f config.Folder) *snapsho
 func planFor(m *machine.Machine) plan {
 	p := plan{stores: make(map[string]store), tasks: upkeep.Tasks(m)}
 	for _, t := range m.Targets() {
-		c := targetPlan{Name: t.Name, Kind: t.Kind(), Address: cmp.Or(t.URL, t.Path), Disk: t.Disk, Network: t.URL != ""}
-		if c.Disk != "" {
-			c.Kind = "USB disk"
-		}
+		c := planOf(t)
 		p.targets = append(p.targets, c)
 		p.stores[c.Name] = targetStore{t}
 		if t.BackupKeys().NeedsNewBackups() {
@@ -108,6 +105,14 @@ func planFor(m *machine.Machine) plan {
 		p.folders = append(p.folders, folderPlan{f, m.BackupOptions(f, fileOf(os.Stderr)...)})
 	}
 	return p
+}
+
+func planOf(t *machine.Target) targetPlan {
+	c := targetPlan{Name: t.Name, Kind: t.Kind(), Address: cmp.Or(t.URL, t.Path), Disk: t.Disk, Network: t.URL != ""}
+	if c.Disk != "" {
+		c.Kind = "USB disk"
+	}
+	return c
 }
 
 // fileOf returns the path of an open log file as a one-element slice. It returns nil if the log is not a regular file,

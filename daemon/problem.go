@@ -1,7 +1,6 @@
 package daemon
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"path"
@@ -18,11 +17,9 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/upstream/open"
 )
-
-// Problem is something that needs the user's attention.
-type Problem = notify.Problem
 
 // The grace periods say how long a failure may last before the user is notified.
 const (
@@ -38,98 +35,111 @@ const (
 
 // problemRecord is the persisted state of a problem. Times are readings of [Daemon.clock], where 0 means never.
 type problemRecord struct {
-	Problem    Problem       `json:"problem"`
-	Since      time.Duration `json:"since"`
-	NotifiedAt time.Duration `json:"told,omitzero"`  // when the user was last told
-	Gone       time.Duration `json:"gone,omitzero"`  // when the problem was first absent
-	Once       bool          `json:"once,omitempty"` // of Problem, whose JSON lacks this field
+	Problem    problem.Problem `json:"problem"`
+	Since      time.Duration   `json:"since"`
+	NotifiedAt time.Duration   `json:"told,omitzero"`  // when the user was last told
+	Gone       time.Duration   `json:"gone,omitzero"`  // when the problem was first absent
+	Once       bool            `json:"once,omitempty"` // of Problem, whose JSON lacks this field
 }
 
-// problems returns the problems that the status st reveals, most important first. It leaves their Since fields unset.
-func (d *Daemon) problems(st *Status, now time.Time) []Problem {
-	var urgent, major, minor []Problem
-
-	// add gives a problem an ID that includes its folder or target, and sorts it by its importance.
-	add := func(p Problem) {
-		p.ID = cmp.Or(p.ID, string(p.Kind))
-		if p.Folder != "" || p.Target != "" {
-			p.ID += ":" + p.Folder + p.Target
-		}
-		switch {
-		case p.Minor:
-			minor = append(minor, p)
-		case p.Urgent:
-			urgent = append(urgent, p)
-		default:
-			major = append(major, p)
-		}
+// problems returns the list of problems, given the status st. It leaves their Since fields unset.
+func (d *Daemon) problems(st *Status) problem.List {
+	others := d.config.Problems()
+	if err := d.state.failed(); err != nil {
+		others = append(others, problem.Problem{
+			Kind:     problem.State,
+			Severity: problem.Warning,
+			Text:     "The service cannot write its state: " + err.Error(),
+			General:  "the service cannot write its state",
+			Hint:     advice.Say("Free space on the disk with " + d.Machine().Settings.StateDir),
+		})
 	}
+	return allProblems(st, others)
+}
 
+// allProblems merges the problems that the results of backups and tasks reveal with the others, and ranks them.
+func allProblems(st *Status, others problem.List) problem.List {
+	var found problem.List
+	for _, p := range scheduleProblems(st, st.now.Round(0)) {
+		// Both the task that found damage and the repository record it.
+		same := func(other problem.Problem) bool { return other.Kind == p.Kind && other.Target == p.Target }
+		if p.Kind == problem.Damage && slices.ContainsFunc(others, same) {
+			continue
+		}
+
+		// A failure without a known cause may be an outage.
+		p.Transient = p.Cause == "" && p.Kind != problem.Dump
+		found = append(found, p)
+	}
+	return append(found, others...).Ranked()
+}
+
+// scheduleProblems returns the problems that the results of backups and tasks reveal.
+func scheduleProblems(st *Status, now time.Time) (found problem.List) {
 	for _, t := range st.Targets {
 		p, behind := targetProblem(st, &t, now)
 		if behind {
-			add(p)
+			found = append(found, p)
 		}
-
-		if x := t.damage(); x != nil {
-			add(Problem{
-				Kind:    notify.Damage,
-				Target:  t.Name,
-				General: "a check found damage",
-				Hint:    x.Hint,
-			}.WithReason(fmt.Sprintf("Backups on %q are damaged", t.Name), x.Error))
-		} else if slices.ContainsFunc(t.Tasks, func(x TaskStatus) bool { return x.foundNewer }) {
-			add(Problem{
-				Kind:    notify.NewerFormat,
-				Target:  t.Name,
-				General: "a target has backups from a newer coffer",
-				Text:    fmt.Sprintf("%q has backups from a newer coffer, so it is not checked or cleaned up.", t.Name),
-				Hint:    report.UpdateHint,
-			})
-		} else if i := slices.IndexFunc(t.Tasks, func(x TaskStatus) bool { return x.Error != "" }); i >= 0 && !behind {
-			// Without maintenance, a target fills up, damage goes unnoticed and object locks expire.
-			x := t.Tasks[i]
-			add(Problem{
-				Kind:    notify.TaskFailed,
-				Target:  t.Name,
-				Minor:   true,
-				After:   noBackupGrace,
-				General: "a maintenance task failed",
-				Text:    fmt.Sprintf("The task %q failed on %q: %s.", x.Name, t.Name, x.Error),
-				Hint:    x.Hint.Or(advice.Do("Look for the cause", action.Check)),
-			})
-		}
+		found = append(found, taskProblems(&t, behind)...)
 	}
-
 	for _, f := range st.Folders {
-		for _, p := range folderProblems(st, &f, now) {
-			add(p)
-		}
-	}
-	for _, p := range unwatched(st.Folders) {
-		add(p)
+		found = append(found, folderProblems(st, &f, now)...)
 	}
 
-	if err := d.state.failed(); err != nil {
-		add(Problem{
-			Kind:    notify.State,
-			Minor:   true,
-			Text:    "The service cannot write its state: " + err.Error(),
-			General: "the service cannot write its state",
-			Hint:    advice.Say("Free space on the disk with " + d.Machine().Settings.StateDir),
-		})
+	untested, _ := st.DumpTests().Split()
+	for _, p := range untested {
+		p.General = "a database dump could not be tested"
+		p.Once = true
+		found = append(found, p)
 	}
-	for _, p := range d.config.Problems() {
-		add(p)
+	return append(found, unwatched(st.Folders)...)
+}
+
+// taskProblems returns the worst problem that the maintenance of t has run into. A failed task is not reported while
+// the backups to t fail too, because the cause is usually the same.
+func taskProblems(t *TargetStatus, backupsFail bool) problem.List {
+	if x := t.damage(); x != nil {
+		return problem.List{problem.Problem{
+			Kind:    problem.Damage,
+			Target:  t.Name,
+			General: "a check found damage",
+			Hint:    x.Hint,
+		}.WithReason(fmt.Sprintf("Backups on %q are damaged", t.Name), x.Error)}
 	}
-	return slices.Concat(urgent, major, minor)
+
+	if slices.ContainsFunc(t.Tasks, func(x TaskStatus) bool { return x.foundNewer }) {
+		return problem.List{{
+			Kind:    problem.NewerFormat,
+			Target:  t.Name,
+			General: "a target has backups from a newer coffer",
+			Text:    fmt.Sprintf("%q has backups from a newer coffer, so it is not checked or cleaned up.", t.Name),
+			Hint:    report.UpdateHint,
+		}}
+	}
+
+	// Without maintenance, a target fills up, damage goes unnoticed and object locks expire.
+	i := slices.IndexFunc(t.Tasks, func(x TaskStatus) bool { return x.Error != "" })
+	if i < 0 || backupsFail {
+		return nil
+	}
+	x := t.Tasks[i]
+	return problem.List{{
+		Kind:     problem.TaskFailed,
+		Severity: problem.Warning,
+		Target:   t.Name,
+		General:  "a maintenance task failed",
+		Text:     fmt.Sprintf("The task %q failed on %q: %s.", x.Name, t.Name, x.Error),
+		Hint:     x.Hint.Or(advice.Do("Look for the cause", action.Check)),
+		Timing:   problem.Timing{After: noBackupGrace},
+	}}
 }
 
 // targetProblem diagnoses why a target is not receiving backups. It first checks that the target is reachable, and then
 // looks for failing, stuck or overdue backups. It returns the first problem found, including a grace period before the
 // user is notified.
-func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found bool) {
-	p = Problem{Target: t.Name, Kind: notify.Late, General: "a target is not receiving backups"}
+func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Problem, found bool) {
+	p = problem.Problem{Target: t.Name, Kind: problem.Late, General: "a target is not receiving backups"}
 	since := ""
 	if !t.Saved.IsZero() {
 		since = " since " + human.When(t.Saved, now)
@@ -170,18 +180,18 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p Problem, found
 	for _, b := range t.Backups {
 		// If other folders reach the target, folderProblems reports the failure. A full disk is an exception, because a
 		// small folder may still fit on it.
-		faultOfFolder := b.cause == notify.CauseDump || (t.works() && b.cause != notify.CauseFull)
+		faultOfFolder := b.cause == problem.CauseDump || (t.works() && b.cause != problem.CauseFull)
 		if b.Failures == 0 || faultOfFolder {
 			continue
 		}
-		p.Kind = notify.Failing
+		p.Kind = problem.Failing
 		p.Cause = b.cause
 		p.Hint = b.Hint
 		p.After = failingGrace
-		if b.cause == notify.CauseFull {
+		if b.cause == problem.CauseFull {
 			p.Hint = advice.Say(human.Sentence(b.Error)).Then(b.Hint)
 		}
-		if b.cause == notify.CauseFull || b.cause == notify.CauseReadOnly {
+		if b.cause == problem.CauseFull || b.cause == problem.CauseReadOnly {
 			p.Text = fmt.Sprintf("%q is %s%s.", t.Name, b.cause, elsewhere(st, now))
 			return p, true
 		}
@@ -240,13 +250,13 @@ func (t *TargetStatus) damage() *TaskStatus {
 }
 
 // folderProblems returns the problems caused by a folder itself rather than by its targets.
-func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) {
+func folderProblems(st *Status, f *FolderStatus, now time.Time) (all problem.List) {
 	if f.Missing {
-		return []Problem{{
-			Kind:    notify.MissingFolder,
+		return problem.List{{
+			Kind:    problem.MissingFolder,
 			Folder:  f.Name,
-			Cause:   notify.CauseMissing,
-			After:   failingGrace,
+			Cause:   problem.CauseMissing,
+			Timing:  problem.Timing{After: failingGrace},
 			General: "a folder is missing",
 			Text:    human.Folder(f.Name) + " is missing on this machine.",
 			Hint: advice.Do("Get it back", action.Restore.For(f.Path)).
@@ -255,7 +265,7 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 	}
 	for _, t := range st.Targets {
 		i := slices.IndexFunc(t.Backups, func(b BackupStatus) bool {
-			return b.Folder == f.Name && b.Failures > 0 && b.cause != notify.CauseFull
+			return b.Folder == f.Name && b.Failures > 0 && b.cause != problem.CauseFull
 		})
 		if i < 0 {
 			continue
@@ -264,7 +274,7 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 		// A failed dump remains a problem even after the disk is unplugged.
 		b := t.Backups[i]
 		_, savedElsewhere := savedAt(st, f.Name, now, (*BackupStatus).upToDate)
-		dumpFailed := b.cause == notify.CauseDump && (t.Here || !savedElsewhere)
+		dumpFailed := b.cause == problem.CauseDump && (t.Here || !savedElsewhere)
 		failsAlone := t.Here && !t.Silent && t.works()
 		if !dumpFailed && !failsAlone {
 			continue
@@ -274,8 +284,8 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 		if !f.Saved.IsZero() {
 			summary = fmt.Sprintf("%s has not been backed up since %s", human.Folder(f.Name), human.When(f.Saved, now))
 		}
-		p := Problem{
-			Kind:    notify.Failing,
+		p := problem.Problem{
+			Kind:    problem.Failing,
 			Folder:  f.Name,
 			General: "a folder is not backed up",
 			Hint:    b.Hint,
@@ -291,24 +301,27 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 	}
 
 	if f.afterError != "" {
-		all = append(all, Problem{
-			Kind:    notify.CommandFailed,
+		all = append(all, problem.Problem{
+			Kind:    problem.CommandFailed,
 			Folder:  f.Name,
 			General: "the command after a backup failed",
 			Hint:    advice.Do(`Run it by hand. It is in the setting "after"`, action.EditSettings),
 		}.WithReason(fmt.Sprintf("The command after the backup of %s failed", human.Folder(f.Name)), f.afterError))
 	}
 	if f.Unreadable > 0 {
-		// A locked file is saved when its program ends, so the user need not act.
-		onlyLocked := f.inUse == f.Unreadable
-		all = append(all, Problem{
-			Kind:    notify.Unreadable,
+		p := problem.Problem{
+			Kind:    problem.Unreadable,
 			Folder:  f.Name,
-			Minor:   onlyLocked,
 			General: "files cannot be read",
 			Text:    fmt.Sprintf("%s in %s cannot be read.", human.Count(f.Unreadable, "file"), human.Folder(f.Name)),
 			Hint:    advice.Do("List them", action.BackUp.For(f.Name)),
-		})
+		}
+
+		// A locked file is saved when its program ends, so the user need not act.
+		if f.inUse == f.Unreadable {
+			p.Severity = problem.Warning
+		}
+		all = append(all, p)
 	}
 	if f.busy.Path != "" && now.Sub(f.busy.Version) > busyGrace {
 		all = append(all, busyProblem(f, now))
@@ -318,12 +331,12 @@ func folderProblems(st *Status, f *FolderStatus, now time.Time) (all []Problem) 
 
 // busyProblem returns the problem for a database that keeps changing during backups, so that no recent copy is known
 // to be consistent.
-func busyProblem(f *FolderStatus, now time.Time) Problem {
-	p := Problem{
-		Kind:    notify.Busy,
+func busyProblem(f *FolderStatus, now time.Time) problem.Problem {
+	p := problem.Problem{
+		Kind:    problem.Busy,
 		Folder:  f.Name,
 		General: "a database is constantly changing",
-		After:   failingGrace,
+		Timing:  problem.Timing{After: failingGrace},
 		Text:    config.FolderName(f.busy.Path) + " is constantly changing. Its copy in the backup may be damaged.",
 		Hint: advice.Do(`Stop its app for a moment each night. Set "before" and "after" for this folder`,
 			action.EditSettings),
@@ -345,7 +358,7 @@ func busyProblem(f *FolderStatus, now time.Time) Problem {
 // unwatched returns at most one problem, covering all folders that cannot be fully watched for changes. They are
 // reported together because they usually share a cause. Missing folders are skipped, since they are reported
 // separately.
-func unwatched(folders []FolderStatus) []Problem {
+func unwatched(folders []FolderStatus) problem.List {
 	folders = slices.DeleteFunc(slices.Clone(folders), func(f FolderStatus) bool {
 		incomplete := f.Watch.Mode == "limited" || f.Watch.Mode == "failed"
 		return f.Missing || !incomplete
@@ -358,12 +371,12 @@ func unwatched(folders []FolderStatus) []Problem {
 	if more := len(folders) - 1; more > 0 {
 		names += " and " + human.Count(more, "other folder")
 	}
-	return []Problem{{
-		Kind:    notify.Watch,
-		Minor:   true,
-		General: "a folder is not watched completely",
-		Text:    fmt.Sprintf("Changes in %s are found once an hour: %s.", names, w.Error),
-		Hint:    w.Hint,
+	return problem.List{{
+		Kind:     problem.Watch,
+		Severity: problem.Warning,
+		General:  "a folder is not watched completely",
+		Text:     fmt.Sprintf("Changes in %s are found once an hour: %s.", names, w.Error),
+		Hint:     w.Hint,
 	}}
 }
 
@@ -391,7 +404,7 @@ func (d *Daemon) watchProblems() error {
 // tellProblems sends the notifications that have become due since the last call: new problems, resolved problems and
 // reminders.
 func (d *Daemon) tellProblems(st *Status) {
-	news, changed := d.state.updateProblems(d.problems(st, time.Now().Round(0)), d.clock(), d.Machine().Settings.Notify)
+	news, changed := d.state.updateProblems(d.problems(st), d.clock(), d.Machine().Settings.Notify)
 	for _, change := range []notify.Change{notify.Began, notify.Solved, notify.Reminder} {
 		about := news[change]
 		if len(about) == 0 {
@@ -440,9 +453,9 @@ func (d *Daemon) Alert(what string, hint advice.Hint) {
 // problems past their grace period, reminders and resolved problems. It also reports whether the state file needs
 // saving. The current time must come from [Daemon.clock].
 func (s *state) updateProblems(
-	found []Problem, now time.Duration, policy config.Notify,
-) (news map[notify.Change][]Problem, changed bool) {
-	news = make(map[notify.Change][]Problem)
+	found problem.List, now time.Duration, policy config.Notify,
+) (news map[notify.Change]problem.List, changed bool) {
+	news = make(map[notify.Change]problem.List)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -466,6 +479,7 @@ func (s *state) updateProblems(
 		told := record.NotifiedAt != 0
 		due := p.Urgent || now-record.Since >= max(p.After, after)
 		switch {
+		case p.Severity == problem.Info:
 		case !told && due:
 			news[notify.Began] = append(news[notify.Began], p)
 			record.NotifiedAt = now
@@ -493,14 +507,15 @@ func (s *state) updateProblems(
 
 	s.contents.Problems = all
 	for _, list := range news {
-		slices.SortFunc(list, func(a, b Problem) int { return a.Since.Compare(b.Since) })
+		slices.SortFunc(list, func(a, b problem.Problem) int { return a.Since.Compare(b.Since) })
 	}
 	return news, !maps.EqualFunc(before, all, func(x, y problemRecord) bool { return reflect.DeepEqual(x, y) })
 }
 
-// lasting filters out problems that may be transient, and sets Since on the rest. A problem is kept if it has outlasted
-// its grace period or has a known cause, such as a full disk. The current time must come from [Daemon.clock].
-func (s *state) lasting(found []Problem, now time.Duration) (all []Problem) {
+// lasting filters out the transient problems that are still within their grace period, and sets Since on the rest. The
+// current time must come from [Daemon.clock].
+func (s *state) lasting(found problem.List, now time.Duration) problem.List {
+	all := problem.List{}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, p := range found {
@@ -510,7 +525,7 @@ func (s *state) lasting(found []Problem, now time.Duration) (all []Problem) {
 			since = k.Since
 			p.Since = k.Problem.Since
 		}
-		if p.Cause != "" || now-since >= p.After {
+		if !p.Transient || now-since >= p.After {
 			all = append(all, p)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/notify"
+	"coffer/internal/problem"
 )
 
 // A full disk is one problem, also if a small folder still fits. The text says whether another target has everything.
@@ -37,7 +38,7 @@ func TestRareReminder(t *testing.T) {
 	s, messages := new(state), 0
 	for n := range 400 {
 		now := time.Duration(n+1) * day
-		news, _ := s.updateProblems([]Problem{{ID: "heirs", Rarely: 365 * day}}, now,
+		news, _ := s.updateProblems(problem.List{{ID: "heirs", Timing: problem.Timing{Rarely: 365 * day}}}, now,
 			config.Notify{Remind: config.Interval(3 * day)})
 		messages += len(news)
 	}
@@ -51,10 +52,10 @@ func TestProblemThatReturns(t *testing.T) {
 	policy := config.Notify{After: config.Duration(10 * time.Minute)}
 	for urgent, want := range map[bool]int{true: 2, false: 1} {
 		s := new(state)
-		present := []Problem{{ID: "problem", Urgent: urgent}}
+		present := problem.List{{ID: "problem", Timing: problem.Timing{Urgent: urgent}}}
 
 		messages := 0
-		for i, found := range [][]Problem{present, present, present, nil, present, present} {
+		for i, found := range []problem.List{present, present, present, nil, present, present} {
 			now := time.Duration(i+1) * 5 * time.Minute
 			news, _ := s.updateProblems(found, now, policy)
 			messages += len(news)
@@ -93,7 +94,9 @@ func TestUnsentMessageSurvivesRestart(t *testing.T) {
 			c.tell = (*notify.Notifier).Tell
 			c.Machine.Settings.Notify.Webhook = webhook
 			c.Machine.Settings.Notify.Ntfy = ntfy
-			c.Problems = func() []Problem { return []Problem{{Kind: "ransomware", Urgent: true, Once: true}} }
+			c.Problems = func() problem.List {
+				return problem.List{{Kind: "ransomware", Timing: problem.Timing{Urgent: true, Once: true}}}
+			}
 		})
 		defer b.stop()
 

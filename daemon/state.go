@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"coffer/backup/report"
 	"coffer/internal/durable"
 	"coffer/internal/notify"
+	"coffer/machine"
 )
 
 // backupRecord is the persisted state of one folder on one target.
@@ -83,28 +83,36 @@ type state struct {
 	fault    error // of the last write
 }
 
-// loadState reads the state file and restores the daemon's clock and the end time of any pause. It ignores a damaged
-// file.
-func (d *Daemon) loadState() {
-	file := filepath.Join(d.Machine().Settings.StateDir, "service.json")
-	var old contents
-	if data, err := os.ReadFile(file); !errors.Is(err, fs.ErrNotExist) {
-		if err := cmp.Or(err, json.Unmarshal(data, &old)); err != nil {
-			d.log.Warn("the state of the service was lost", zap.Error(err))
-			old = contents{}
+// openState reads the state file of m. It ignores a damaged file.
+func openState(m *machine.Machine) *state {
+	s := &state{
+		file:  filepath.Join(m.Settings.StateDir, "service.json"),
+		log:   m.Log.Named("daemon"),
+		stamp: func(*contents) {},
+	}
+	if data, err := os.ReadFile(s.file); !errors.Is(err, fs.ErrNotExist) {
+		if err := cmp.Or(err, json.Unmarshal(data, &s.contents)); err != nil {
+			s.log.Warn("the state of the service was lost", zap.Error(err))
+			s.contents = contents{}
 		}
 	}
 
-	c := contents{
-		Targets:         make(map[string]*targetRecord),
-		Problems:        old.Problems,
-		PendingCommands: make(map[string]pendingCommand),
+	c := &s.contents
+	if c.Targets == nil {
+		c.Targets = make(map[string]*targetRecord)
 	}
-	maps.Copy(c.Targets, old.Targets)
+	if c.PendingCommands == nil {
+		c.PendingCommands = make(map[string]pendingCommand)
+	}
 	c.renameTasks()
-	maps.Copy(c.PendingCommands, old.PendingCommands)
-	c.Unsent = old.Unsent
-	d.state = &state{file: file, log: d.log, stamp: d.stamp, contents: c}
+	return s
+}
+
+// loadState reads the state file and restores the daemon's clock and the end time of any pause.
+func (d *Daemon) loadState() {
+	d.state = openState(d.Machine())
+	d.state.stamp = d.stamp
+	old := &d.state.contents
 
 	// Choose the epoch so that [Daemon.clock] continues from its recorded value, plus the time since it was recorded.
 	now := d.config.clocks()

@@ -16,13 +16,14 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/human"
 	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/machine"
 )
 
 // Status describes the service. Unknown times are absent from the JSON.
 type Status struct {
 	Headline    Headline       `json:"headline"`
-	Problems    []Problem      `json:"problems"` // the most important first
+	Problems    problem.List   `json:"problems"` // the worst first
 	Folders     []FolderStatus `json:"folders"`
 	Targets     []TargetStatus `json:"targets"`
 	Paused      bool           `json:"paused"`
@@ -121,7 +122,7 @@ type BackupStatus struct {
 	began      time.Time // of the running backup
 	progressAt time.Time // when it last made progress
 	manual     bool      // it was requested manually
-	cause      notify.Cause
+	cause      problem.Cause
 	used       int64
 	overdue    time.Time // until this time, a folder counts as up to date although its changes wait
 }
@@ -165,19 +166,7 @@ func (d *Daemon) Status() Status {
 			continue
 		}
 
-		// Saved comes from the most outdated folder that still exists, and Used from the most recent backup.
-		newest := time.Time{}
-		present := slices.DeleteFunc(slices.Clone(s.Backups), func(b BackupStatus) bool {
-			return b.Reason == "missing"
-		})
-		for i, b := range present {
-			if i == 0 || b.Saved.Before(s.Saved) {
-				s.Saved = b.Saved
-			}
-			if b.Saved.After(newest) {
-				newest, s.Used = b.Saved, b.used
-			}
-		}
+		s.summarize()
 		st.Targets = append(st.Targets, s)
 	}
 
@@ -185,9 +174,47 @@ func (d *Daemon) Status() Status {
 		st.Folders = append(st.Folders, f.status(parts.jobs))
 	}
 
-	st.Problems = d.state.lasting(d.problems(&st, now.Round(0)), d.clock())
+	st.Problems = d.state.lasting(d.problems(&st), d.clock())
 	st.Headline = Verdict(&st)
 	return st
+}
+
+// AddProblem adds p to the list of problems, and updates the headline.
+func (st *Status) AddProblem(p problem.Problem) {
+	st.Problems = append(st.Problems, p)
+	st.Problems.Sort()
+	if p.Severity == problem.Error {
+		st.Headline = Verdict(st)
+	}
+}
+
+// DumpTests returns the outcome of loading each database dump in the latest restore tests.
+func (st *Status) DumpTests() (all problem.List) {
+	for _, t := range st.Targets {
+		for _, x := range t.Tasks {
+			for _, p := range x.Dumps {
+				known := slices.ContainsFunc(all, func(other problem.Problem) bool { return other.Text == p.Text })
+				if x.Error == "" && !known {
+					all = append(all, p)
+				}
+			}
+		}
+	}
+	return all
+}
+
+// summarize sets t.Saved from the most outdated folder that still exists, and t.Used from the most recent backup.
+func (t *TargetStatus) summarize() {
+	var newest time.Time
+	present := slices.DeleteFunc(slices.Clone(t.Backups), func(b BackupStatus) bool { return b.Reason == "missing" })
+	for i, b := range present {
+		if i == 0 || b.Saved.Before(t.Saved) {
+			t.Saved = b.Saved
+		}
+		if b.Saved.After(newest) {
+			newest, t.Used = b.Saved, b.used
+		}
+	}
 }
 
 // newKeyProgress describes the progress of the initial backups with a new key, as a lower-case sentence fragment.
@@ -205,30 +232,54 @@ func newKeyProgress(all []BackupStatus, now time.Time) string {
 	return text
 }
 
-// status returns the folder's status, taking the file count and size from its newest backup on any target. Jobs that
-// belong to other folders are ignored.
+// status returns the folder's status. Jobs that belong to other folders are ignored.
 func (f *folder) status(jobs []*job) FolderStatus {
-	s := FolderStatus{Name: f.config.Name, Path: f.config.Path, Missing: f.missing(), settings: f.config.Folder}
-	f.mu.Lock()
-	s.Watch, s.afterError = f.watch, f.afterError
-	f.mu.Unlock()
-
-	var newest backupRecord
+	var records []backupRecord
 	for _, j := range jobs {
-		j.mu.Lock()
-		if r := j.record; j.folder == f && r.after(newest) {
-			newest = r
-			s.Saved = r.Saved
-			s.Files = r.Files
-			s.Bytes = r.Bytes
-			s.Unreadable = r.Unreadable
-			s.busy = r.Busy
-			s.inUse = r.InUse
-			s.InCloud = r.InCloud
+		if j.folder == f {
+			j.mu.Lock()
+			records = append(records, j.record)
+			j.mu.Unlock()
 		}
-		j.mu.Unlock()
 	}
+
+	s := folderStatus(f.config.Folder, records)
+	s.Missing = f.missing()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	s.Watch, s.afterError = f.watch, f.afterError
 	return s
+}
+
+// folderStatus describes f by the newest of its backups.
+func folderStatus(f config.Folder, records []backupRecord) FolderStatus {
+	var newest backupRecord
+	for _, r := range records {
+		if r.after(newest) {
+			newest = r
+		}
+	}
+	return FolderStatus{
+		Name:       f.Name,
+		Path:       f.Path,
+		Saved:      newest.Saved,
+		Files:      newest.Files,
+		Bytes:      newest.Bytes,
+		Unreadable: newest.Unreadable,
+		InCloud:    newest.InCloud,
+		inUse:      newest.InUse,
+		busy:       newest.Busy,
+		settings:   f,
+	}
+}
+
+// status describes the recorded backups of the named folder.
+func (r backupRecord) status(folder string) BackupStatus {
+	return BackupStatus{
+		Folder: folder, State: "idle", Saved: r.Saved, Snapshot: r.Snapshot,
+		Failures: r.Failures, Error: r.Error, Hint: r.Hint,
+		cause: r.Cause, used: r.Used,
+	}
 }
 
 // status describes the target and its tasks. The caller adds the backups.
@@ -273,12 +324,10 @@ func (j *job) status(now time.Time) BackupStatus {
 	if reason == "missing" { // this is a problem of the folder, not a failure of the target
 		r.failed = failed{}
 	}
-	s := BackupStatus{
-		Folder: j.folder.config.Name, State: "idle", Saved: r.Saved, Snapshot: r.Snapshot,
-		Changed: j.changes.oldest(), Waiting: j.changes.files(),
-		Reason: reason, Failures: r.Failures, Error: r.Error, Hint: r.Hint,
-		cause: r.Cause, used: r.Used,
-	}
+	s := r.status(j.folder.config.Name)
+	s.Changed = j.changes.oldest()
+	s.Waiting = j.changes.files()
+	s.Reason = reason
 
 	due := j.changes.due()
 
@@ -324,7 +373,7 @@ func (st Status) String() string {
 }
 
 // Rest returns the problems that the headline does not mention.
-func (st Status) Rest() []Problem {
+func (st Status) Rest() problem.List {
 	if st.Headline.State == "problem" {
 		return st.Problems[1:]
 	}
@@ -417,4 +466,4 @@ func (s TargetStatus) CheckRound(settings config.Maintenance, t config.Target, o
 }
 
 // LacksRoom reports whether the last backup did not fit on the target.
-func (b *BackupStatus) LacksRoom() bool { return b.cause == notify.CauseFull }
+func (b *BackupStatus) LacksRoom() bool { return b.cause == problem.CauseFull }

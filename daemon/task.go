@@ -11,8 +11,7 @@ import (
 	"coffer/daemon/internal/upkeep"
 	"coffer/internal/advice"
 	"coffer/internal/disk"
-	"coffer/internal/notify"
-	"coffer/machine"
+	"coffer/internal/problem"
 	"coffer/upstream"
 )
 
@@ -38,7 +37,7 @@ type taskRecord struct {
 	LastOK  time.Time     `json:"last_ok,omitzero"`
 	Result  string        `json:"result,omitempty"` // of the last success
 
-	Dumps machine.Findings `json:"dumps,omitempty"` // of the last success
+	Dumps problem.List `json:"dump_tests,omitempty"` // of the last success
 
 	failed // with damage, until a check finds none
 }
@@ -250,26 +249,28 @@ func (t *target) runTask(ctx context.Context, task upkeep.Task) {
 }
 
 // NoteIntact clears the periodic check's damage report for the named target. Call it after a manual check has found all
-// data intact. Other tasks that reported damage are rerun instead, since they test more than integrity, such as whether
-// a database dump loads.
+// data intact.
 func (d *Daemon) NoteIntact(name string) {
-	if find(d.current.Load().targets, func(t *target) bool { return t.config.Name == name }) == nil {
-		return
+	if find(d.current.Load().targets, func(t *target) bool { return t.config.Name == name }) != nil {
+		d.state.change(func(c *contents) { c.target(name).clearDamage(d.clock()) })
 	}
+}
 
-	d.state.change(func(c *contents) {
-		records := c.target(name).Tasks
-		for task, r := range records {
-			switch {
-			case r.Found && task == upkeep.Check:
-				r.Bad = nil
-				r.failed = failed{}
-			case r.Found:
-				r.Due = d.clock()
-			}
-			records[task] = r
+// clearDamage clears the periodic check's damage report, and reports whether any task had found damage. Other tasks
+// that found some become due now instead, since they test more than integrity, such as whether a database dump loads.
+func (t *targetRecord) clearDamage(now time.Duration) (found bool) {
+	for task, r := range t.Tasks {
+		found = found || r.Found
+		switch {
+		case r.Found && task == upkeep.Check:
+			r.Bad = nil
+			r.failed = failed{}
+		case r.Found:
+			r.Due = now
 		}
-	})
+		t.Tasks[task] = r
+	}
+	return found
 }
 
 // tryLockMaintenance tries, without blocking, to acquire the maintenance lock for a due task. If ok is true, the caller
@@ -331,7 +332,7 @@ type TaskStatus struct {
 	Hint    advice.Hint `json:"hint,omitempty"`
 
 	// Dumps says for each database dump whether the last successful restore test could load it.
-	Dumps []machine.Finding `json:"dumps,omitempty"`
+	Dumps problem.List `json:"dumps,omitempty"`
 
 	foundDamage bool
 	foundNewer  bool // the target has backups from a newer coffer
@@ -345,22 +346,27 @@ func (t *target) taskStatus() []TaskStatus {
 	all := []TaskStatus{}
 	for _, task := range t.tasks() {
 		r := t.record(task)
-		s := TaskStatus{
-			Name:        task.Name,
-			Running:     running == task.Name,
-			LastRun:     r.LastRun,
-			LastOK:      r.LastOK,
-			Result:      r.Result,
-			Dumps:       r.Dumps,
-			Error:       r.Error,
-			Hint:        r.Hint,
-			foundDamage: r.Found,
-			foundNewer:  r.Cause == notify.CauseNewer,
-		}
+		s := r.status(task.Name)
+		s.Running = running == task.Name
 		if !s.Running {
 			s.Next = time.Now().Round(0).Add(max(max(r.Due, settled)-t.daemon.clock(), 0))
 		}
 		all = append(all, s)
 	}
 	return all
+}
+
+// status describes the recorded runs of the named task.
+func (r taskRecord) status(task string) TaskStatus {
+	return TaskStatus{
+		Name:        task,
+		LastRun:     r.LastRun,
+		LastOK:      r.LastOK,
+		Result:      r.Result,
+		Dumps:       r.Dumps,
+		Error:       r.Error,
+		Hint:        r.Hint,
+		foundDamage: r.Found,
+		foundNewer:  r.Cause == problem.CauseNewer,
+	}
 }

@@ -13,6 +13,7 @@ import (
 	"coffer/backup/report"
 	"coffer/daemon/internal/upkeep"
 	"coffer/internal/errhint"
+	"coffer/internal/problem"
 	"coffer/test/need"
 )
 
@@ -421,7 +422,7 @@ func TestTaskFindsNewer(t *testing.T) {
 		}
 
 		found := b.Status().Problems
-		if len(found) != 1 || found[0].Kind != "newer" || found[0].Minor {
+		if len(found) != 1 || found[0].Kind != problem.NewerFormat || found[0].Severity != problem.Error {
 			t.Errorf("got %+v", found)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/upstream/open"
 )
 
@@ -61,7 +62,7 @@ const headlineDelay = 5 * time.Second
 // web UI, the metrics and the monitor pings are all derived from it.
 func Verdict(st *Status) Headline {
 	for _, p := range st.Problems {
-		if !p.Minor {
+		if p.Severity == problem.Error {
 			return Headline{State: "problem", Text: strings.TrimSuffix(p.Text, "."), Hint: p.Hint}
 		}
 	}
@@ -85,7 +86,7 @@ func Verdict(st *Status) Headline {
 // forFolder returns the status without the backups and problems of other folders.
 func (st Status) forFolder(f FolderStatus) *Status {
 	st.Folders = []FolderStatus{f}
-	st.Problems = slices.DeleteFunc(slices.Clone(st.Problems), func(p Problem) bool {
+	st.Problems = slices.DeleteFunc(slices.Clone(st.Problems), func(p problem.Problem) bool {
 		return p.Folder != "" && p.Folder != f.Name
 	})
 

@@ -16,6 +16,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/disk"
+	"coffer/internal/problem"
 	"coffer/machine/apps"
 	"coffer/test/need"
 )
@@ -257,13 +258,13 @@ func TestUrgentProblem(t *testing.T) {
 			var open atomic.Bool
 			b := begin(t, state, func(_ bench, c *setup) {
 				c.Machine.Settings.Notify.After = config.Duration(10 * time.Minute)
-				c.Problems = func() []Problem {
+				c.Problems = func() problem.List {
 					if !open.Load() {
 						return nil
 					}
-					return []Problem{
-						{Kind: "other", Text: "Something else.", Cause: "other", After: never},
-						{Kind: "ransomware", Folder: "docs", Text: "Files are gone.", Urgent: true, Once: once},
+					return problem.List{
+						{Kind: "other", Text: "Something else.", Timing: problem.Timing{After: never}},
+						{Kind: "ransomware", Folder: "docs", Text: "Files are gone.", Timing: problem.Timing{Urgent: true, Once: once}},
 					}
 				}
 			}, testFolder("docs"))

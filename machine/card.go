@@ -11,6 +11,7 @@ import (
 
 	"coffer/internal/action"
 	"coffer/internal/advice"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/upstream"
 	"coffer/vault/client"
@@ -78,11 +79,11 @@ func saveCard(ctx context.Context, t *Target, card client.Card, trust time.Durat
 // OldCards warns about each backup disk that holds an outdated card (the vault's address and a secret code). The
 // argument is the current card. OldCards reads only local state, and returns nothing if the configuration forbids
 // storing cards on disks.
-func (m *Machine) OldCards(card client.Card) []Finding {
-	var f Findings
+func (m *Machine) OldCards(card client.Card) problem.List {
+	var f problem.List
 	for _, t := range m.Targets() {
 		if sum := t.State().Card; sum != 0 && sum != cardSum(card) && !m.Settings.Vault.CardApart {
-			f.Warn("vault", advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)),
+			f.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)),
 				"%q still has the old card", t.Name)
 		}
 	}

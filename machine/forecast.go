@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/human"
+	"coffer/internal/problem"
 )
 
 const (
@@ -85,7 +86,7 @@ func measureRoom(ctx context.Context, t *Target, used int64, first bool) {
 
 // Forecast warns if t is expected to be full within two months, or if its free space is less than a tenth of the size
 // of its backups. It reads only local state.
-func Forecast(t *Target) (f Findings) {
+func Forecast(t *Target) (f problem.List) {
 	trend := t.State().Trend
 	days := trend.daysLeft()
 	free := human.Size(trend.Last.Free)
@@ -97,9 +98,9 @@ func Forecast(t *Target) (f Findings) {
 		if days >= 14 {
 			left = human.Count(int(days/7), "week")
 		}
-		f.Warn("room", FullHint, "%q has %s left and will be full in about %s", t.Name, free, left)
+		f.Warn(problem.FillingUp, FullHint, "%q has %s left and will be full in about %s", t.Name, free, left)
 	case trend.Last.Free < trend.Used/10:
-		f.Warn("room", FullHint, "%q is almost full, with %s left", t.Name, free)
+		f.Warn(problem.FillingUp, FullHint, "%q is almost full, with %s left", t.Name, free)
 	}
 	return f
 }

@@ -19,6 +19,7 @@ import (
 	"coffer/internal/durable"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/keyring"
 )
 
@@ -72,13 +73,13 @@ func (m *Machine) SetHeirs(ctx context.Context, heirs config.Heirs, method keyri
 	return err
 }
 
-// OutdatedSheets is the Check value for a target that has not received the latest change to the heirs' sheets.
-const OutdatedSheets = "outdated sheets"
+// OutdatedSheets is the kind of problem of a target that has not received the latest change to the heirs' sheets.
+const OutdatedSheets problem.Kind = "outdated sheets" // a target still accepts earlier sheets for heirs
 
-// HeirsFindings checks that the owner's heirs could unlock the backups. It reports whether each target accepts their
+// CheckHeirs checks that the owner's heirs could unlock the backups. It reports whether each target accepts their
 // latest recovery sheets, and warns if fewer than two disks are usable. It sends no requests.
-func (m *Machine) HeirsFindings() []Finding {
-	f := Findings{}
+func (m *Machine) CheckHeirs() problem.List {
+	f := problem.List{}
 	p := m.Ring.Profile()
 	disks := 0
 	for _, t := range m.Targets() {
@@ -91,7 +92,7 @@ func (m *Machine) HeirsFindings() []Finding {
 			f.Warn(OutdatedSheets, nil,
 				"%q will accept these sheets after its next backup. Until then, it accepts any earlier ones", t.Name)
 		case usable && p.Heirs().Kit != nil:
-			f.OK("heirs", "%q accepts the sheets", t.Name)
+			f.OK(problem.Heirs, "%q accepts the sheets", t.Name)
 		}
 		if usable {
 			disks++
@@ -99,7 +100,7 @@ func (m *Machine) HeirsFindings() []Finding {
 	}
 
 	if disks < 2 && p.Heirs().Kit != nil {
-		f.Warn("heirs", advice.Do("Add one and keep it in another home", action.AddTarget.For("FOLDER")),
+		f.Warn(problem.Heirs, advice.Do("Add one and keep it in another home", action.AddTarget.For("FOLDER")),
 			"your family has no second disk, and a disk may fail after some years")
 	}
 	return f
@@ -108,16 +109,22 @@ func (m *Machine) HeirsFindings() []Finding {
 // HeirsReminders returns the reminders that are due about the recovery sheets held by the owner's heirs. The owner is
 // reminded to print new sheets if the current backup key has none, and once a year to check that each heir still has
 // their sheet.
-func (m *Machine) HeirsReminders(now time.Time) []Finding {
-	f := Findings{}
+func (m *Machine) HeirsReminders(now time.Time) problem.List {
+	const general = "the sheets for your family need attention"
+	f := problem.List{}
 	sheets := m.Ring.Profile().Heirs()
 	names := m.Settings.Heirs.Names()
 
 	// Heirs are configured but the current key has never had sheets, so theirs belong to an older key.
 	if sheets.Kind == "" && len(names) > 0 {
-		f.Warn("old sheets", advice.Do("Print new ones", action.ReplaceHeirSheets),
-			"the sheets of %s open only older backups",
-			human.And(names))
+		f = append(f, problem.Problem{
+			ID:       "old sheets",
+			Kind:     problem.Heirs,
+			Severity: problem.Warning,
+			Text:     fmt.Sprintf("The sheets of %s open only older backups.", human.And(names)),
+			General:  general,
+			Hint:     advice.Do("Print new ones", action.ReplaceHeirSheets),
+		})
 	}
 
 	// Find the last anniversary of the sheets. All heirs are due on that day, so there is one reminder a year.
@@ -137,8 +144,14 @@ func (m *Machine) HeirsReminders(now time.Time) []Finding {
 		}
 	}
 	if due != nil {
-		f.Warn("heirs", advice.Do("Call them, then run", action.TryHeirSheet), "it is time to ask %s about the sheet",
-			human.And(due))
+		f = append(f, problem.Problem{
+			Kind:     problem.Heirs,
+			Severity: problem.Warning,
+			Text:     fmt.Sprintf("It is time to ask %s about the sheet.", human.And(due)),
+			General:  general,
+			Hint:     advice.Do("Call them, then run", action.TryHeirSheet),
+			Timing:   problem.Timing{Rarely: 365 * 24 * time.Hour},
+		})
 	}
 	return f
 }

@@ -27,7 +27,7 @@ func TestHeirsReminder(t *testing.T) {
 		asked int
 		due   string
 	}{{day(2020, 1), 0, ""}, {day(2027, 11), 1, ""}, {day(2027, 12), 3, "Clara and Emma"}, {day(2028, 2), 2, "Clara"}, {day(2028, 11), 0, ""}, {day(2029, 1), 0, "Ben, Clara and Emma"}} {
-		if got := m.HeirsReminders(tt.now); (len(got) == 0) != (tt.due == "") || len(got) > 0 && got[0].Text != "it is time to ask "+tt.due+" about the sheet" {
+		if got := m.HeirsReminders(tt.now); (len(got) == 0) != (tt.due == "") || len(got) > 0 && got[0].Text != "It is time to ask "+tt.due+" about the sheet." {
 			t.Errorf("%v: got %v, want %q", tt.now, got, tt.due)
 		}
 		if tt.asked > 0 {

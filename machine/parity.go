@@ -10,7 +10,7 @@ import (
 
 	"coffer/internal/action"
 	"coffer/internal/advice"
-	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/internal/sleep"
 	"coffer/upstream"
 )
@@ -46,7 +46,7 @@ func (p Parity) Unprotected() int64 {
 }
 
 // Protect writes Reed-Solomon parity for the data that this process has written or verified and that has none yet. A
-// backup is valid without parity, so a failure is only logged and recorded for [Parity.Findings] to report.
+// backup is valid without parity, so a failure is only logged and recorded for the status to report.
 func (p Parity) Protect(ctx context.Context) {
 	size := p.Unprotected()
 	if size == 0 {
@@ -149,24 +149,11 @@ func (p Parity) RepairedSince(then time.Time) bool {
 func (p Parity) RepairedRecently() bool { return p.RepairedSince(time.Now().Add(-degradedFor)) }
 
 // Degraded returns the warning that the target has damaged sectors. Use it when [Parity.RepairedSince] is true.
-func (p Parity) Degraded() Finding {
-	return Finding{
-		Check: "degraded", State: "warning",
-		Text: fmt.Sprintf("%q has damaged sectors. coffer repairs them as far as its parity allows", p.target.Name),
-		Fix:  advice.Do("The disk may be failing. Replace it", action.MoveTarget),
+func (p Parity) Degraded() problem.Problem {
+	return problem.Problem{
+		Kind:     problem.Degraded,
+		Severity: problem.Warning,
+		Text:     fmt.Sprintf("%q has damaged sectors. coffer repairs them as far as its parity allows.", p.target.Name),
+		Hint:     advice.Do("The disk may be failing. Replace it", action.MoveTarget),
 	}
-}
-
-// Findings warns of recent repairs at the target, and of data for which parity could not be written. It does not
-// access the target.
-func (p Parity) Findings() (all Findings) {
-	if p.RepairedRecently() {
-		all = append(all, p.Degraded())
-	}
-	if n := p.target.State().Unprotected; n > 0 {
-		fix := advice.Do("If the disk is full, make room on it. Then add the protection", action.Check)
-		all.Warn("unprotected", fix,
-			"%s on %q is not yet protected against bad sectors", human.Size(n), p.target.Name)
-	}
-	return all
 }

@@ -16,6 +16,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/ignore"
+	"coffer/internal/problem"
 )
 
 // Answers reports whether the target's folder can be accessed without hanging. It is false only for a mounted network
@@ -94,7 +95,7 @@ func syncedFolders() []string {
 // SharesLeftOut returns a warning for each network share or cloud drive mounted inside the given folders, because
 // backups skip such mounts. There is no warning if the user has excluded the mount or backs up some of it separately.
 // The mounts themselves are not accessed.
-func SharesLeftOut(folders []config.Folder) (all Findings) {
+func SharesLeftOut(folders []config.Folder) (all problem.List) {
 	var named []string
 	for _, f := range folders {
 		if !f.OnDisk() || f.OneFileSystem {
@@ -113,7 +114,13 @@ func SharesLeftOut(folders []config.Folder) (all Findings) {
 			name := config.FolderName(share)
 			fix := advice.Do("Back it up", action.AddFolder.For(name)).
 				Do("Leave it out", action.SkipIn.For(config.FolderName(f.Path), config.Pattern(rel)))
-			all.Warn("share", fix, "%s is a share or a cloud drive, so it is not backed up", name)
+			all = append(all, problem.Problem{
+				ID:       "share:" + name,
+				Kind:     problem.Share,
+				Severity: problem.Warning,
+				Text:     name + " is a share or a cloud drive, so it is not backed up.",
+				Hint:     fix,
+			})
 		}
 	}
 	return all

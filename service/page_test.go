@@ -16,6 +16,7 @@ import (
 
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/test/need"
 	"coffer/test/testuser"
 )
@@ -159,7 +160,9 @@ func TestDeletedBackups(t *testing.T) {
 	_, err = m.repo().Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{s.ID}})
 	must(t, err)
 	m.Write("docs/letter", "dear Anna")
-	p.until("the problem", func(st daemonStatus) bool { return len(st.Problems) > 0 && st.Problems[0].Kind == "deleted" })
+	p.until("the problem", func(st daemonStatus) bool {
+		return len(st.Problems) > 0 && st.Problems[0].Kind == problem.BackupsDeleted
+	})
 	p.visit("Someone deleted 1 backup").get("/", "coffer forget --undo")
 	p.stop()
 }

@@ -10,7 +10,9 @@ import (
 
 	"coffer/backup/maintenance"
 	"coffer/daemon/daemontest"
+	"coffer/internal/problem"
 	"coffer/machine"
+	"coffer/machine/checkup"
 )
 
 func TestRegularCheckHealsDisk(t *testing.T) {
@@ -37,7 +39,7 @@ func TestRegularCheckHealsDisk(t *testing.T) {
 	target = m.Targets()[0]
 	_, err = daemontest.RunTask(t.Context(), m, "prune", "disk", maintenance.Part{})
 	must(t, err)
-	if found := target.Parity().Findings(); len(found) > 0 {
+	if found := new(checkup.Monitor).Problems(m); len(found) > 0 {
 		t.Errorf("a healthy disk: %v", found)
 	}
 
@@ -56,11 +58,11 @@ func TestRegularCheckHealsDisk(t *testing.T) {
 		t.Errorf("the next check must read a quarter of the disk: %+v, %v", next.Part, err)
 	}
 
-	found := target.Parity().Findings()
+	found := new(checkup.Monitor).Problems(m)
 	if len(found) != 1 {
 		t.Fatalf("after the repair: %v", found)
 	}
-	if p := parityProblem(target, found[0]); !p.Urgent || !p.Minor || !strings.Contains(p.General, "should be replaced") {
+	if p := found[0]; !p.Urgent || p.Severity != problem.Warning || !strings.Contains(p.General, "should be replaced") {
 		t.Errorf("the owner must be told at once, without a bad verdict: %+v", p)
 	}
 }

@@ -14,11 +14,10 @@ import (
 	"syscall"
 	"time"
 
-	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/env"
-	"coffer/internal/notify"
+	"coffer/internal/problem"
 )
 
 // ports opens the service's listeners. If a port is in use, it reports a problem and keeps retrying while backups
@@ -73,7 +72,7 @@ func (p *ports) check(server string) error {
 }
 
 // problems returns a single problem listing all servers that cannot listen, or nil.
-func (p *ports) problems() []daemon.Problem {
+func (p *ports) problems() problem.List {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var all []string
@@ -85,7 +84,7 @@ func (p *ports) problems() []daemon.Problem {
 	}
 	list := cmp.Or(map[string]string{"linux": "sudo ss -ltnp", "windows": "resmon"}[runtime.GOOS],
 		"sudo lsof -iTCP -sTCP:LISTEN")
-	return []daemon.Problem{{Kind: notify.Listen, Minor: true, Text: strings.Join(all, "; "),
+	return problem.List{{Kind: problem.Listen, Severity: problem.Warning, Text: strings.Join(all, "; "),
 		General: "another program is using a port that coffer needs", Hint: advice.Do("To see which program uses it",
 			action.Shell(list))}}
 }

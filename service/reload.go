@@ -91,6 +91,11 @@ func (s *service) ReloadSettings() daemon.Configured {
 	s.machine = m
 	s.mistake = err
 	s.mu.Unlock()
+	select {
+	case s.reloaded <- struct{}{}:
+	default:
+	}
+
 	if err != nil {
 		m.Log.Error("configuration was not reloaded", zap.Error(err))
 		return daemon.Configured{Error: err.Error()}

@@ -29,6 +29,7 @@ import (
 	"coffer/internal/telemetry"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/service/endpoint"
 	"coffer/service/internal/web"
 )
@@ -53,10 +54,12 @@ type service struct {
 	reloading sync.Mutex
 	seen      atomic.Value // string: the state of the files when they were last read
 
-	mu            sync.Mutex // protects what problems reads, because the daemon may call it before run has set Daemon
-	machine       *machine.Machine
-	mistake       error // in the settings file
-	vaultFindings []machine.Finding
+	checks   checkup.Monitor
+	reloaded chan struct{} // has room for one signal; see recheckSettings
+
+	mu      sync.Mutex // protects what problems reads, because the daemon may call it before run has set Daemon
+	machine *machine.Machine
+	mistake error // in the settings file
 }
 
 // Env replaces the control socket, the metrics port and the log in simulations, which run without systemd. See
@@ -100,7 +103,11 @@ func open(file string) (*service, error) {
 			fmt.Sprintf("correct the settings with %q, or create them with %q", action.EditSettings, action.Setup)}
 	}
 
-	s := &service{metrics: telemetry.NewRegistry(coffer.Version()), pageWanted: make(chan struct{})}
+	s := &service{
+		metrics:    telemetry.NewRegistry(coffer.Version()),
+		pageWanted: make(chan struct{}),
+		reloaded:   make(chan struct{}, 1),
+	}
 	if s.level, err = zap.ParseAtomicLevel(c.Log.Level); err != nil {
 		return nil, &exitError{err, exitConfig, ""}
 	}
@@ -178,7 +185,8 @@ func (s *service) run(ctx context.Context, hup <-chan os.Signal) error {
 	group.Go(func() error { return s.followAddress(ctx, pageAddress, s.servePage) })
 	group.Go(func() error { return s.followAddress(ctx, metricsAddress, s.serveMetrics) })
 	group.Go(func() error { return s.watchSettings(ctx, hup) })
-	group.Go(func() error { return s.watchVault(ctx) })
+	group.Go(func() error { return s.repeatChecks(ctx) })
+	group.Go(func() error { return s.recheckSettings(ctx) })
 	group.Go(func() error { return s.tellSystemd(ctx) })
 	go power.KeepAwake(ctx, s.Busy)
 

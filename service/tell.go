@@ -8,11 +8,11 @@ import (
 	"strconv"
 	"time"
 
-	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/notify"
+	"coffer/internal/problem"
 )
 
 // tellTimeout is shorter than TimeoutStartSec in coffer-notify.service.
@@ -20,10 +20,10 @@ const tellTimeout = 100 * time.Second
 
 // tell notifies the user of the service failure p through the channels in the given configuration file. It is called
 // from a separate process, since a failed service cannot report its own failure.
-func tell(ctx context.Context, file string, p daemon.Problem) error {
+func tell(ctx context.Context, file string, p problem.Problem) error {
 	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
 	defer cancel()
-	all := notify.Send(ctx, config.LoadNotify(file), notify.Notice{Change: notify.Began, Problems: []daemon.Problem{p}})
+	all := notify.Send(ctx, config.LoadNotify(file), notify.Notice{Change: notify.Began, Problems: problem.List{p}})
 	var errs []error
 	if len(all) == 0 {
 		errs = append(errs, fmt.Errorf("nobody was notified that the service has failed: "+
@@ -38,8 +38,8 @@ func tell(ctx context.Context, file string, p daemon.Problem) error {
 }
 
 // serviceFailure returns a problem that tells the user that the backup service has failed.
-func serviceFailure() daemon.Problem {
-	p := daemon.Problem{ID: "failed", Kind: notify.Stopped, Since: time.Now()}
+func serviceFailure() problem.Problem {
+	p := problem.Problem{ID: "stopped", Kind: problem.Stopped, Since: time.Now()}
 	p.Text = "The backup service has failed, so nothing is being backed up."
 	p.Hint = advice.Do("See why", action.Shell("systemctl --user status coffer"))
 	if os.Geteuid() == 0 {

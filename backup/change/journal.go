@@ -123,6 +123,7 @@ type decline struct {
 	Before  Ref       `json:"before"`
 	Entries uint64    `json:"entries"` // in Before
 	Summary Summary   `json:"summary"`
+	Back    bool      `json:"back,omitempty"` // the files have been restored
 }
 
 // absence is a directory whose files are no longer backed up because their disk is missing.
@@ -132,10 +133,15 @@ type absence struct {
 	Enough uint64 `json:"enough"` // the disk is back when the directory has this many entries
 }
 
-// Deletions returns the mass deletions of the past week, oldest first.
+// isEvent reports whether d is a mass deletion of the past week.
+func (d decline) isEvent(now time.Time) bool {
+	return d.Summary.ManyDeleted() && now.Sub(d.Time) < eventLife
+}
+
+// Deletions returns the mass deletions of the past week whose files are not back, oldest first.
 func (r Record) Deletions(now time.Time) (events []Deletion) {
 	for _, d := range r.Declines {
-		if d.Summary.ManyDeleted() && now.Sub(d.Time) < eventLife {
+		if d.isEvent(now) && !d.Back {
 			events = append(events, d.event(r.Source))
 		}
 	}
@@ -153,10 +159,13 @@ func (d decline) event(source string) Deletion {
 	}
 }
 
-// Needed returns the snapshots to retain because they hold the files of a recent mass deletion or a missing disk.
+// Needed returns the snapshots to retain because they hold the files of a recent mass deletion or a missing disk. That
+// includes deletions whose files are back, since a few may still be missing and the restore may be undone.
 func (r Record) Needed(now time.Time) (refs []Ref) {
-	for _, d := range r.Deletions(now) {
-		refs = append(refs, d.Before)
+	for _, d := range r.Declines {
+		if d.isEvent(now) {
+			refs = append(refs, d.Before)
+		}
 	}
 	for _, a := range r.Absences {
 		refs = append(refs, a.Before)
@@ -198,6 +207,19 @@ func (j Journal) GiveUpDisks(source string) (wasMissing bool, err error) {
 		r.Absences = nil
 	})
 	return wasMissing, err
+}
+
+// Restored records that the files of a mass deletion have been restored, which ends its warning.
+func (j Journal) Restored(event Deletion) error {
+	return j.update(event.Source, func(r *Record) { r.markBack(event) })
+}
+
+func (r *Record) markBack(event Deletion) {
+	for i, d := range r.Declines {
+		if d.Before.ID == event.Before.ID && d.event(r.Source).Path == event.Path {
+			r.Declines[i].Back = true
+		}
+	}
 }
 
 // Rewound closes a source's ransomware alert after the whole source has been restored to a time before the attack.

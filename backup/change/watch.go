@@ -69,6 +69,7 @@ type Observation struct {
 	step          Summary
 	attack        Finding
 	absences      []absence
+	undone        []Deletion // earlier mass deletions whose files are back
 }
 
 // Unmounted returns the directories whose files the snapshot lacks because a previously backed-up disk is missing.
@@ -127,6 +128,9 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 	sameKey := o.previous.key == o.now.key
 	o.Differs = !o.previous.Same(o.now) && (sameKey || err != nil || o.step.Differs())
 	w.addAbsences(ctx, o, o.previous, o.now, o.step.Unreachable...)
+	if o.step.Added > 0 {
+		o.undone = w.undoneDeletions(ctx, r, o.now)
+	}
 
 	// Any sign of encryption triggers a search of the history, to catch attacks spread over many backups. So does an
 	// alert left open by 1.0.0-rc.1.
@@ -137,6 +141,31 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 		w.warn(err)
 	}
 	return o
+}
+
+// undoneDeletions returns the recorded mass deletions whose files are back in the snapshot now, for example from the
+// trash. Up to a tenth may be missing, because the comparison also counts files that were deleted on other occasions.
+func (w *Watch) undoneDeletions(ctx context.Context, r Record, now Tree) (undone []Deletion) {
+	events := r.Deletions(now.Time)
+	if len(events) == 0 {
+		return nil
+	}
+
+	all := w.everywhere(ctx, now.Source)
+	for _, event := range events {
+		i := slices.IndexFunc(all, func(t Tree) bool { return t.ID == event.Before.ID })
+		if i < 0 {
+			continue
+		}
+		options := w.options
+		options.Folder = path.Join("/", strings.TrimPrefix(event.Path, event.Source))
+		since, err := Compare(ctx, all[i], now, options)
+		w.warn(err)
+		if err == nil && 10*since.missing() <= event.Files {
+			undone = append(undone, event)
+		}
+	}
+	return undone
 }
 
 // previous returns the last complete snapshot of the same source as s, or the zero Tree. It considers this repository's
@@ -360,6 +389,10 @@ func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []repo
 		return age > eventLife || (age > deletionSpan && !d.Summary.ManyDeleted())
 	})
 
+	for _, event := range o.undone {
+		r.markBack(event)
+	}
+
 	// Deletions that are part of an attack are undone by the rewind. Later ones are reported even if the alert is ignored.
 	partOfAttack := r.Alert != nil && o.step.Encrypted > 0
 	if o.step.Deleted > 0 && !partOfAttack {
@@ -396,12 +429,12 @@ func (o *Observation) addDecline(r *Record) (event Deletion, isNew bool) {
 
 // continues reports whether this backup's deletions should be added to d, a running total of recent deletions. It
 // returns false if:
-//   - d started more than deletionSpan ago;
+//   - d started more than deletionSpan ago, or its files are back;
 //   - the source has since grown back to its earlier size, so the snapshot from before d may lack the newly deleted
 //     files; or
 //   - either deletion is large and the two are in unrelated folders.
 func (o *Observation) continues(d decline) bool {
-	if o.now.Time.Sub(d.Time) > deletionSpan || o.Previous.Root.Count >= d.Entries {
+	if o.now.Time.Sub(d.Time) > deletionSpan || d.Back || o.Previous.Root.Count >= d.Entries {
 		return false
 	}
 	if !d.Summary.ManyDeleted() && !o.step.ManyDeleted() {

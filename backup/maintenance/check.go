@@ -99,6 +99,7 @@ type walkedDir struct {
 // checkProgress is the progress of a check, over all its attempts.
 type checkProgress struct {
 	options CheckOptions
+	known   map[pack.Name]bool // packs in which damage was found earlier; they are read whatever the options say
 	started time.Time
 	intact  sync.Map // has the name of each pack that was read and is undamaged
 
@@ -136,12 +137,16 @@ func (m *Maintainer) newChecker(x *checkProgress) *checker {
 // report. An error means that the check could not be completed, and is [report.ErrVersion] if an object was written
 // by a newer coffer.
 //
+// A completed check records the damage that it finds (see [snapshot.Memory.NoteDamage]). It examines all damage that
+// was recorded earlier, so its result replaces that record.
+//
 // Objects deleted by a concurrent prune look like damage, so Check starts over if it finds problems and a prune has
 // been active.
 func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport, err error) {
 	const attempts = 5
 
-	progress := &checkProgress{options: o, started: time.Now()}
+	known := m.catalog.Damage()
+	progress := &checkProgress{options: o, known: known.Packs(), started: time.Now()}
 	stopProgress := report.Every(o.Progress, progress.progress)
 	defer stopProgress()
 	defer m.chunkStore.DropSegments()
@@ -187,6 +192,12 @@ func (m *Maintainer) Check(ctx context.Context, o CheckOptions) (rep CheckReport
 	if err != nil {
 		return rep, fmt.Errorf("checking: %w", err)
 	}
+
+	var damaged []string
+	for _, p := range rep.Problems {
+		damaged = append(damaged, p.Object)
+	}
+	m.catalog.NoteDamage(damaged, known.Objects)
 	return rep, nil
 }
 
@@ -309,17 +320,18 @@ func (m *Maintainer) badDocuments(ctx context.Context, fn func(dir string, n pac
 	return nil
 }
 
-// chosen reports whether the check should read the data of pack number n. The pack must be valid, in the requested
-// subset of packs, and not yet verified.
+// chosen reports whether the check should read the data of pack number n. The pack must be valid, not yet
+// verified, and either in the requested subset of packs or known to be damaged.
 func (c *checker) chosen(n int) bool {
 	name := c.table.Name(n)
 	_, intact := c.intact.Load(name)
-	return c.table.State(n) == table.Valid && !intact && c.options.Part.selects(name)
+	requested := c.options.ReadData && c.options.Part.selects(name)
+	return c.table.State(n) == table.Valid && !intact && (requested || c.known[name])
 }
 
-// readPacks fetches the chosen packs and verifies every chunk, if the options ask for it.
+// readPacks fetches the chosen packs and verifies every chunk.
 func (c *checker) readPacks(ctx context.Context) error {
-	if !c.options.ReadData {
+	if !c.options.ReadData && len(c.known) == 0 {
 		return nil
 	}
 

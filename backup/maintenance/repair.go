@@ -141,7 +141,7 @@ func (m *Maintainer) repairForged(ctx context.Context, _ *RepairOptions, rep *Re
 // damaged and missing packs, so that every machine stores their chunks again.
 func (m *Maintainer) repairPacks(ctx context.Context, o *RepairOptions, rep *RepairReport) (err error) {
 	options := CheckOptions{ReadData: o.ReadData, Part: o.Part}
-	c := m.newChecker(&checkProgress{options: options, started: time.Now()})
+	c := m.newChecker(&checkProgress{options: options, known: m.catalog.Damage().Packs(), started: time.Now()})
 	stopProgress := report.Every(o.Progress, c.progress)
 	defer stopProgress()
 

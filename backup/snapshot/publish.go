@@ -82,6 +82,11 @@ func (c *Catalog) Begin(ctx context.Context) (*Publisher, error) {
 		c.Log.Warn("some snapshots cannot be read", zap.Error(p.ListErr))
 	}
 
+	// Another process may have found these, or this one before a restart.
+	for name := range c.Damage().Packs() {
+		c.Store.MarkLost(name)
+	}
+
 	p.completeLosses = c.Store.Losses()
 	p.All = l.Counted
 	return p, p.chooseHistory(ctx)

@@ -1013,7 +1013,7 @@ func TestMistakeInSettings(t *testing.T) {
 
 func TestStatusWithoutService(t *testing.T) {
 	p := ready(t)
-	if got := p.run(exitFailed, "status"); !strings.HasPrefix(got, "! The service is not running, so new changes are not backed up. Earlier backups are safe.\n") {
+	if got := p.run(exitFailed, "status"); !strings.HasPrefix(got, "! The service is not running, so new changes are not backed up.\n") {
 		t.Errorf("got %s", got)
 	}
 	began := time.Now()

@@ -10,6 +10,7 @@ import (
 
 	"coffer/app"
 	"coffer/internal/ask"
+	"coffer/internal/problem"
 	"coffer/machine"
 )
 
@@ -106,9 +107,9 @@ effect once a majority of the friends have voted for it.`,
 
 // friendsShown is the output of "friends" with --json.
 type friendsShown struct {
-	Friends  []friendShown     `json:"friends"`
-	Findings []machine.Finding `json:"findings"`
-	Code     string            `json:"code,omitempty"` // to read out to the friends, while you wait for their votes
+	Friends []friendShown `json:"friends"`
+	Checks  problem.List  `json:"checks"`
+	Code    string        `json:"code,omitempty"` // to read out to the friends, while you wait for their votes
 }
 
 type friendShown struct {
@@ -124,7 +125,7 @@ func (a *cli) answerVault(state *app.VaultState, err error) error {
 		return err
 	}
 
-	out := friendsShown{Findings: state.Findings}
+	out := friendsShown{Checks: state.Checks}
 	if state.Candidacy != nil {
 		out.Code = state.Candidacy.Code.String()
 	}
@@ -142,7 +143,7 @@ func (a *cli) listFriends(ctx context.Context, m *machine.Machine) error {
 	}
 
 	// The findings are the result here, so even the warnings go to standard output.
-	for _, f := range r.Findings {
+	for _, f := range r.Checks {
 		a.printText("%s", app.VaultMessage(f))
 	}
 	a.printText("")

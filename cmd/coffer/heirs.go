@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
 )
@@ -75,9 +76,9 @@ without a terminal, it reads the names from [heirs] in the settings.`
 
 // heirsShown is the output of "heirs" with --json.
 type heirsShown struct {
-	Since    time.Time         `json:"since"` // when the sheets were made or removed
-	People   []heir            `json:"people"`
-	Findings []machine.Finding `json:"findings"`
+	Since  time.Time    `json:"since"` // when the sheets were made or removed
+	People []heir       `json:"people"`
+	Checks problem.List `json:"checks"`
 }
 
 type heir struct {
@@ -88,7 +89,7 @@ type heir struct {
 // heirsList prints the heirs, the people who hold printed shares of the backup key. It shows when each was last asked
 // to check their share, and which targets the shares can unlock.
 func (a *cli) heirsList(m *machine.Machine) error {
-	s := heirsShown{Since: m.Ring.Profile().Heirs().Since, Findings: m.HeirsFindings()}
+	s := heirsShown{Since: m.Ring.Profile().Heirs().Since, Checks: m.CheckHeirs()}
 	t := a.table()
 	a.printText("Sheets of %s:", keyring.SheetDate(s.Since))
 	for i, name := range m.Settings.Heirs.People {
@@ -102,6 +103,6 @@ func (a *cli) heirsList(m *machine.Machine) error {
 		fmt.Fprintf(t, "  %s\t%s\n", human.Printable(name), asked)
 	}
 
-	printFindings(t, s.Findings)
+	printProblems(t, s.Checks)
 	return errors.Join(a.answer(s), t.Flush())
 }

@@ -117,6 +117,6 @@ func (a *cli) keyList(m *machine.Machine) error {
 		fmt.Fprintf(t, "%s\tsince %s\n", names[method.Kind], method.Since.Local().Format("2 January 2006"))
 	}
 
-	printFindings(t, append(checkup.Keys(m), sheet.Findings(m)...))
+	printProblems(t, append(checkup.Keys(m), sheet.Problems(m)...))
 	return errors.Join(a.answer(all), t.Flush())
 }

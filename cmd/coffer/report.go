@@ -3,10 +3,12 @@ package main
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
 	"coffer"
+	"coffer/app"
 	"coffer/internal/human"
 	"coffer/machine"
 )
@@ -24,8 +26,8 @@ func unopenedReport(err error) string {
 }
 
 // bugReport returns diagnostics that are safe to share. They consist of numbers and predefined phrases, and contain
-// no secrets, names, paths or error messages.
-func (s *status) bugReport(m *machine.Machine) string {
+// no secrets, names, paths or error messages. serviceErr is the error of [app.ReadStatus].
+func bugReport(m *machine.Machine, st app.Status, serviceErr error) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 
@@ -46,16 +48,15 @@ func (s *status) bugReport(m *machine.Machine) string {
 	for i, t := range m.Targets() {
 		line("target %d: %s", i+1, t.Kind())
 	}
-	for _, f := range s.Findings {
-		line("check of %s: %s", f.Check, f.State)
+	for _, p := range slices.Concat(st.Problems, st.Passed) {
+		line("check of %s: %s", p.Kind, p.Severity)
 	}
 
-	if s.silent {
+	if serviceErr != nil {
 		line("service: not responding")
 		return b.String()
 	}
-	st := s.Service
-	if st == nil {
+	if !st.Running {
 		line("service: not running")
 		return b.String()
 	}
@@ -70,7 +71,9 @@ func (s *status) bugReport(m *machine.Machine) string {
 		}
 	}
 	for _, p := range st.Problems {
-		line("problem: %s", p.General)
+		if p.General != "" {
+			line("problem: %s", p.General)
+		}
 	}
 	return b.String()
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/test/need"
 	"coffer/test/testminio"
@@ -191,12 +192,12 @@ func TestNewRoomGetsMissingParity(t *testing.T) {
 	p, fill := withOldVideo(t)
 	fill("1M") // enough for a letter, but below the margin that parity leaves free
 	p.saves("fourth")
-	if found := p.open().Targets()[0].Parity().Findings(); len(found) != 1 {
+	if found := p.problems(); !hasKind(found, problem.Unprotected) {
 		t.Fatalf("want a warning about missing parity, got %v", found)
 	}
 
 	p.run(exitOK, "purge", "videos/old", "--yes")
-	if found := p.open().Targets()[0].Parity().Findings(); len(found) > 0 {
+	if found := p.problems(); hasKind(found, problem.Unprotected) || hasKind(found, problem.Degraded) {
 		t.Errorf("after making room: %v", found)
 	}
 }

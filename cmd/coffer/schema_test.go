@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +20,7 @@ import (
 	"coffer/backup/report"
 	"coffer/internal/advice"
 	"coffer/internal/config"
-	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/machine/history"
 	"coffer/machine/room"
 	"coffer/seal"
@@ -58,13 +59,17 @@ func schemaOf(t *testing.T, name string, answer any, comments map[string]string)
 		case reflect.TypeFor[advice.Hint]():
 			return &infer.Schema{Type: "string"}
 		case reflect.TypeFor[report.GapKind]():
-			return enumOf(t, "backup/report/gap.go", typ)
+			return enumOf(t, typ, "backup/report/gap.go")
 		case reflect.TypeFor[report.Cause]():
-			return enumOf(t, "backup/report/report.go", typ)
-		case reflect.TypeFor[notify.ProblemKind]():
-			return enumOf(t, "internal/notify/notify.go", typ)
+			return enumOf(t, typ, "backup/report/report.go")
+		case reflect.TypeFor[problem.Kind]():
+			return enumOf(t, typ, problemKindFiles...)
+		case reflect.TypeFor[problem.Cause]():
+			return enumOf(t, typ, "internal/problem/kind.go")
+		case reflect.TypeFor[problem.Severity]():
+			return &infer.Schema{Type: "string", Enum: []any{"error", "warning", "info", "passed"}}
 		case reflect.TypeFor[room.Kind]():
-			return enumOf(t, "machine/room/room.go", typ)
+			return enumOf(t, typ, "machine/room/room.go")
 		case reflect.TypeFor[seal.ID]():
 			return &infer.Schema{Type: "string", Pattern: "^[0-9a-f]{32}$"}
 		}
@@ -85,11 +90,31 @@ func schemaOf(t *testing.T, name string, answer any, comments map[string]string)
 	return append(text, '\n')
 }
 
-// enumOf returns the schema of a string type, with the constants that a file declares for it.
-func enumOf(t *testing.T, file string, typ reflect.Type) *infer.Schema {
-	source, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
+var problemKindFiles = []string{"internal/problem/kind.go", "machine/checkup/checks.go", "machine/heirs.go"}
+
+// A script must be able to act on a kind without knowing which command printed it.
+func TestKindsHaveOneMeaning(t *testing.T) {
+	t.Chdir("../..")
+	sameMeaning := []any{"damage", "degraded", "newer coffer", "ransomware"}
+
+	kinds := enumOf(t, reflect.TypeFor[report.GapKind](), "backup/report/gap.go").Enum
+	for _, kind := range enumOf(t, reflect.TypeFor[problem.Kind](), problemKindFiles...).Enum {
+		if slices.Contains(kinds, kind) && !slices.Contains(sameMeaning, kind) {
+			t.Errorf("%q has two meanings", kind)
+		}
+		kinds = append(kinds, kind)
+	}
+}
+
+// enumOf returns the schema of a string type, with the constants that the files declare for it.
+func enumOf(t *testing.T, typ reflect.Type, files ...string) *infer.Schema {
+	var source []byte
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		source = append(source, text...)
 	}
 
 	s := &infer.Schema{Type: "string"}
@@ -113,6 +138,7 @@ func TestSchemas(t *testing.T) {
 	var comments infer.Reflector
 	packages := []string{
 		"app", "cmd/coffer", "machine", "backup", "daemon", "keyring", "internal/config", "internal/ignore", "internal/notify",
+		"internal/problem",
 	}
 	for _, pkg := range packages {
 		if err := comments.AddGoComments("coffer", pkg); err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine/sheet"
 	"coffer/test/need"
@@ -82,9 +83,10 @@ func sheetIn(t *testing.T, output string) string {
 	t.Helper()
 	var s status
 	testfiles.Must(t, json.NewDecoder(strings.NewReader(output)).Decode(&s))
-	for _, f := range s.Findings {
-		if f.Check == "sheet" {
-			return f.State + ": " + strings.TrimPrefix(f.Text, "print a new recovery sheet, because ")
+	for _, p := range s.Problems {
+		if p.Kind == problem.Sheet {
+			reason := strings.TrimPrefix(p.Text, "Print a new recovery sheet, because ")
+			return p.Severity.String() + ": " + strings.TrimSuffix(reason, ".")
 		}
 	}
 	return ""

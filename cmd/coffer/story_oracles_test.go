@@ -30,6 +30,7 @@ import (
 	"coffer/app"
 	"coffer/backup/report"
 	"coffer/daemon"
+	"coffer/internal/problem"
 	"coffer/machine/history"
 )
 
@@ -638,7 +639,7 @@ func (w *world) judgeStatus(quiet time.Duration) (good bool) {
 	}
 
 	for _, p := range st.Problems {
-		if !p.Minor && !w.explainsProblem(p) {
+		if p.Severity == problem.Error && !w.explainsProblem(p) {
 			w.complain(fmt.Sprintf("status has the problem %q without a cause", p.Kind), "%s", p.Text)
 		}
 	}
@@ -750,8 +751,8 @@ func (w *world) wrongPing(st *daemon.Status) string {
 	for _, folder := range []string{docs, pics} {
 		var last string
 		w.sim.locked(func() { last = w.sim.pings[folder] })
-		bad := slices.ContainsFunc(st.Problems, func(p daemon.Problem) bool {
-			return !p.Minor && (p.Folder == "" || p.Folder == "~/"+folder)
+		bad := slices.ContainsFunc(st.Problems, func(p problem.Problem) bool {
+			return p.Severity == problem.Error && (p.Folder == "" || p.Folder == "~/"+folder)
 		})
 		if bad && last != "/ping/fail" || st.Headline.Sign() == "✓" && last != "/ping" {
 			return folder
@@ -761,7 +762,7 @@ func (w *world) wrongPing(st *daemon.Status) string {
 }
 
 // explainsProblem reports whether the story contains a cause for a problem that makes the status bad.
-func (w *world) explainsProblem(p daemon.Problem) bool {
+func (w *world) explainsProblem(p problem.Problem) bool {
 	switch p.Kind {
 	case "failing", "late":
 		return w.explainsFailure(p.Target, p.Folder)
@@ -777,7 +778,7 @@ func (w *world) explainsProblem(p daemon.Problem) bool {
 		return w.lacksCard() || w.cardWasAway() && w.anyDrive((*drive).faulty)
 	case "damage":
 		return w.drive(p.Target).damaged
-	case "deleted":
+	case "backups deleted":
 		return w.drive(p.Target).damaged || w.hadTwin || w.theft
 	}
 	return false

@@ -14,8 +14,8 @@ import (
 
 	"coffer/app"
 	"coffer/backup/report"
-	"coffer/daemon"
 	"coffer/internal/disk"
+	"coffer/internal/problem"
 )
 
 // gitFolder gets no old files from restore --missing as long as it exists.
@@ -155,7 +155,7 @@ func (w *world) judgeAlert() {
 	w.startService()
 	w.sleep(10 * time.Second)
 	st := w.readStatus()
-	isAlert := func(p daemon.Problem) bool { return p.Kind == "ransomware" && !p.Minor }
+	isAlert := func(p problem.Problem) bool { return p.Kind == "ransomware" && p.Severity == problem.Error }
 	if st.Headline.Sign() != "!" || !slices.ContainsFunc(st.Problems, isAlert) {
 		w.complain("status hides the ransomware alert", "%s", st.Headline)
 	}

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"coffer/app"
-	"coffer/daemon"
 	"coffer/internal/ask"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/seal"
 )
@@ -317,7 +317,7 @@ func (w *world) proveSheet(n int) {
 	w.sleep(3 * time.Minute)
 	st := w.readStatus()
 
-	isMissing := slices.ContainsFunc(st.Problems, func(p daemon.Problem) bool { return p.Kind == "sheet" && !p.Minor })
+	isMissing := slices.ContainsFunc(st.Problems, func(p problem.Problem) bool { return p.Kind == "sheet" && p.Severity == problem.Error })
 	if isMissing && !w.explainsMissingSheet() {
 		w.complain(`status has the problem "sheet" without a cause`, "%s", w.coffer("status"))
 	}

@@ -27,8 +27,8 @@ import (
 	"testing"
 	"time"
 
-	"coffer/daemon"
 	"coffer/internal/env"
+	"coffer/internal/problem"
 	"coffer/ppss"
 	"coffer/test/testvault"
 	"coffer/vault/client"
@@ -451,7 +451,7 @@ func (w *world) watchVault(n int) {
 	}
 
 	st := w.readStatus()
-	warns := slices.ContainsFunc(st.Problems, func(p daemon.Problem) bool {
+	warns := slices.ContainsFunc(st.Problems, func(p problem.Problem) bool {
 		// The user may have seen the new card, but not confirmed it.
 		return p.Kind == "vault" || (p.Kind == "sheet" && v.spent())
 	})

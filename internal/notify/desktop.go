@@ -19,7 +19,7 @@ import (
 )
 
 // sendDesktop shows a message on the user's desktop.
-func sendDesktop(ctx context.Context, _ *config.Notify, m Message) error {
+func sendDesktop(ctx context.Context, _ *config.Notify, _ *files, m Message) error {
 	title, body, _ := strings.Cut(m.Text, "\n")
 
 	// An urgent message stays until the user closes it.

@@ -11,12 +11,11 @@ import (
 	"github.com/wneessen/go-mail"
 
 	"coffer/internal/config"
-	"coffer/internal/secret"
 )
 
 // sendMail sends a message as one mail to all recipients. If another attempt would not help, the error is a
 // [permanentError].
-func sendMail(ctx context.Context, n *config.Notify, m Message) error {
+func sendMail(ctx context.Context, n *config.Notify, f *files, m Message) error {
 	c := &n.Mail
 	msg := mail.NewMsg()
 	if err := errors.Join(msg.From(c.From), msg.To(c.To...)); err != nil {
@@ -28,7 +27,7 @@ func sendMail(ctx context.Context, n *config.Notify, m Message) error {
 	msg.SetGenHeader("Auto-Submitted", "auto-generated")
 	msg.SetBodyString(mail.TypeTextPlain, m.Text+"\n")
 
-	server, err := mailClient(c)
+	server, err := mailClient(c, f)
 	if err != nil {
 		return err
 	}
@@ -44,7 +43,7 @@ func sendMail(ctx context.Context, n *config.Notify, m Message) error {
 }
 
 // mailClient returns a client that always uses TLS.
-func mailClient(c *config.NotifyMail) (*mail.Client, error) {
+func mailClient(c *config.NotifyMail, f *files) (*mail.Client, error) {
 	host, text, err := net.SplitHostPort(c.Server)
 	if err != nil {
 		return nil, &permanentError{fmt.Errorf("mail server %q: %w", c.Server, err)}
@@ -54,7 +53,7 @@ func mailClient(c *config.NotifyMail) (*mail.Client, error) {
 		return nil, &permanentError{fmt.Errorf("mail server %q: %w", c.Server, err)}
 	}
 
-	authorities, err := secret.Authorities(c.CAFile)
+	authorities, err := f.authorities(c.CAFile)
 	if err != nil {
 		return nil, fmt.Errorf("mail server CA certificates: %w", err)
 	}
@@ -71,7 +70,7 @@ func mailClient(c *config.NotifyMail) (*mail.Client, error) {
 		options = append(options, mail.WithSSL())
 	}
 	if c.User != "" {
-		password, err := secret.Read(c.PasswordFile)
+		password, err := f.password(c.PasswordFile)
 		if err != nil {
 			return nil, fmt.Errorf("reading the mail password: %w", err)
 		}

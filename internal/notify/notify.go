@@ -2,7 +2,7 @@
 // switch, an external service that raises an alarm when the pings stop.
 //
 // Messages omit identifying names, such as those of folders and the host, unless notify.details is enabled. URLs and
-// passwords are read from their files on each use and never appear in logs or errors.
+// passwords are read from their files on each use (see files.go) and never appear in logs or errors.
 package notify
 
 import (
@@ -18,9 +18,9 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/action"
-	"coffer/internal/advice"
 	"coffer/internal/calendar"
 	"coffer/internal/config"
+	"coffer/internal/problem"
 )
 
 const (
@@ -37,95 +37,6 @@ const (
 // attempt fails.
 var retries = []time.Duration{5 * time.Second, time.Minute, 10 * time.Minute, time.Hour, 6 * time.Hour}
 
-// Cause is the reason for a [Problem] that will not go away by itself. It is empty for other problems.
-type Cause string
-
-// The causes of problems. State files store these values.
-const (
-	CauseAccess     Cause = "access" // the target refuses the access key
-	CauseFull       Cause = "full"
-	CauseReadOnly   Cause = "read-only"
-	CauseDump       Cause = "dump"    // a command has printed nothing, or much less than before
-	CauseNewer      Cause = "newer"   // the backups need a newer coffer
-	CauseMissing    Cause = "missing" // a folder to back up does not exist
-	CauseKey        Cause = "key"
-	CauseRansomware Cause = "ransomware"
-)
-
-// Problem is something that needs the user's attention.
-type Problem struct {
-	ID      string      `json:"id"` // such as "late:Backup"; it does not change while the problem lasts
-	Kind    ProblemKind `json:"kind"`
-	Folder  string      `json:"folder,omitempty"`
-	Target  string      `json:"target,omitempty"`
-	Since   time.Time   `json:"since"`
-	Text    string      `json:"text"`            // what happened
-	General string      `json:"general"`         // the same without names, for messages that other people's servers can read
-	Hint    advice.Hint `json:"hint,omitempty"`  // what to do, one step per line
-	Cause   Cause       `json:"cause,omitempty"` // "access", "full", "read-only", "dump", "newer", "missing", "key", "ransomware", or "" for any other cause
-	Minor   bool        `json:"minor"`           // the user need not act, so the verdict is not bad
-
-	After  time.Duration `json:"-"` // the user is told once the problem has lasted this long, and reminded after this time at the earliest
-	Rarely time.Duration `json:"-"` // the least time between reminders, if it is longer than After
-	Urgent bool          `json:"-"` // the problem comes first, and the user is told at once, whatever the settings say
-	Once   bool          `json:"-"` // the user gets one message: no reminders, and none when the problem ends
-
-	// Summary and Reason are the two parts of Text, for a front end that shows them separately. Both may be empty.
-	Summary string `json:"-"`
-	Reason  string `json:"-"`
-}
-
-// WithReason returns a copy of p with the text "<summary>: <reason>.". Pass both arguments without a full stop.
-func (p Problem) WithReason(summary, reason string) Problem {
-	p.Summary = summary
-	p.Reason = reason
-	p.Text = summary + ": " + reason + "."
-	return p
-}
-
-// ProblemKind classifies problems. Its values are part of the JSON output, so scripts and alert rules depend on them.
-type ProblemKind string
-
-// Problems of the backups.
-const (
-	Late           ProblemKind = "late"          // a target has had no backup for too long
-	Failing        ProblemKind = "failing"       // the backups to a target, or of a folder, fail
-	FillingUp      ProblemKind = "filling up"    // a target will soon be full
-	MissingFolder  ProblemKind = "missing"       // a folder does not exist, or its disk is not mounted
-	Unreadable     ProblemKind = "unreadable"    // some files cannot be read
-	Busy           ProblemKind = "busy"          // a database never pauses long enough to be saved
-	CommandFailed  ProblemKind = "command"       // a command that belongs to a backup fails
-	Share          ProblemKind = "share"         // a share inside a folder is not backed up
-	LeftOut        ProblemKind = "left out"      // a linked folder, an encrypted folder or cloud-only files need a decision
-	Watch          ProblemKind = "watch"         // changes are found only by the regular scans
-	MassDeletion   ProblemKind = "mass deletion" // many files have disappeared
-	Ransomware     ProblemKind = "ransomware"    // many files look encrypted
-	Damage         ProblemKind = "damage"        // a target has damaged or missing objects
-	Degraded       ProblemKind = "degraded"      // parity has repaired damage, so the disk should be replaced
-	Unprotected    ProblemKind = "unprotected"   // some backups lack parity
-	BackupsDeleted ProblemKind = "deleted"       // someone else has deleted this machine's backups
-	NewerFormat    ProblemKind = "newer"         // a target needs a newer coffer
-	TaskFailed     ProblemKind = "task"          // a prune, a check or a restore test fails
-)
-
-// Problems of the service and its S3 endpoint.
-const (
-	Settings ProblemKind = "settings" // the configuration file is invalid
-	State    ProblemKind = "state"    // the state cannot be saved
-	Listen   ProblemKind = "listen"   // a port cannot be opened
-	Stopped  ProblemKind = "failed"   // the service has stopped with an error
-	Endpoint ProblemKind = "endpoint" // the S3 endpoint does not work
-	Objects  ProblemKind = "objects"  // its objects are damaged, or their move is stuck
-)
-
-// Problems of the unlock methods.
-const (
-	Key   ProblemKind = "key"   // a key replacement is unfinished, or the key is not on paper
-	Sheet ProblemKind = "sheet" // the recovery sheet is missing or outdated
-	Heirs ProblemKind = "heirs" // the sheets for heirs need attention
-	Vault ProblemKind = "vault" // the password or its servers need attention
-)
-
 // Change says what happened to problems.
 type Change string
 
@@ -141,22 +52,22 @@ const (
 // Notice is an event to report to the user.
 type Notice struct {
 	Change   Change
-	Problems []Problem
+	Problems problem.List
 	Text     string
 }
 
 // Message is a notice rendered for delivery on any channel. Its JSON encoding is the webhook body.
 type Message struct {
-	Event    string    `json:"event"` // "problem", "solved", "reminder", "alert" or "test"
-	Time     time.Time `json:"time"`
-	Text     string    `json:"text"` // the whole message for people; chat programs show this field
-	Host     string    `json:"host,omitempty"`
-	Problems []Problem `json:"problems"`
+	Event    string       `json:"event"` // "problem", "solved", "reminder", "alert" or "test"
+	Time     time.Time    `json:"time"`
+	Text     string       `json:"text"` // the whole message for people; chat programs show this field
+	Host     string       `json:"host,omitempty"`
+	Problems problem.List `json:"problems"`
 }
 
 // message renders a notice, omitting identifying names unless notify.details is enabled.
 func message(u *config.User, n Notice) Message {
-	m := Message{Event: string(n.Change), Time: time.Now().UTC(), Problems: []Problem{}}
+	m := Message{Event: string(n.Change), Time: time.Now().UTC(), Problems: problem.List{}}
 	if n.Change == News {
 		// News stays on this desktop, so it may contain names.
 		m.Text = n.Text
@@ -170,7 +81,7 @@ func message(u *config.User, n Notice) Message {
 	var lines []string
 	for _, p := range n.Problems {
 		if !u.Notify.Details {
-			p = Problem{Kind: p.Kind, Since: p.Since, Text: p.General, General: p.General, Minor: p.Minor}
+			p = problem.Problem{Kind: p.Kind, Severity: p.Severity, Since: p.Since, Text: p.General, General: p.General}
 		}
 		line := p.Text + " (since " + p.Since.In(calendar.Zone()).Format("2006-01-02 15:04") + ")"
 		switch {
@@ -220,7 +131,7 @@ func (m *Message) subject() string {
 // channel is one way to send messages.
 type channel struct {
 	name string
-	send func(context.Context, *config.Notify, Message) error
+	send func(context.Context, *config.Notify, *files, Message) error
 }
 
 // channels returns the channels that are enabled in c.
@@ -250,7 +161,8 @@ func Channels(u *config.User) []string {
 
 // Notifier sends notices and pings in the background, until the context of each call is done.
 type Notifier struct {
-	log *zap.Logger
+	log   *zap.Logger
+	files files
 
 	mu     sync.Mutex
 	last   map[string]chan struct{} // by channel; closed when its last message is sent or given up
@@ -277,6 +189,10 @@ type sentPing struct {
 func New(log *zap.Logger) *Notifier {
 	return &Notifier{log: log, last: make(map[string]chan struct{}), pinged: make(map[string]sentPing)}
 }
+
+// Remember reads the secret URLs and passwords that u refers to, so that messages can still be sent after their files
+// have been deleted or encrypted.
+func (n *Notifier) Remember(u *config.User) { n.files.remember(u) }
 
 // Tell sends a notice to every channel. Each channel gets the notices in order.
 func (n *Notifier) Tell(ctx context.Context, u *config.User, notice Notice) {
@@ -336,7 +252,7 @@ func (n *Notifier) enqueue(ctx context.Context, u *config.User, ch channel, m Me
 		if before != nil {
 			<-before
 		}
-		err := tryRepeatedly(ctx, retries, func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) })
+		err := tryRepeatedly(ctx, retries, func(ctx context.Context) error { return ch.send(ctx, &u.Notify, &n.files, m) })
 		if err != nil && ctx.Err() != nil {
 			return // it stays unsent
 		}
@@ -388,7 +304,7 @@ func (n *Notifier) Ping(ctx context.Context, m Monitor, failed bool) {
 			<-last.done
 		}
 
-		ping := func(ctx context.Context) error { return postToFile(ctx, m.File, payload{suffix: suffix}) }
+		ping := func(ctx context.Context) error { return postToFile(ctx, &n.files, m.File, payload{suffix: suffix}) }
 		err := tryRepeatedly(life, retries, ping)
 		if err != nil && !errors.Is(life.Err(), context.Canceled) {
 			n.log.Warn("gave up on a ping", zap.String("folder", m.Folder), zap.Error(err))
@@ -445,7 +361,7 @@ func deliver(ctx context.Context, u *config.User, notice Notice, delays []time.D
 	for i, ch := range on {
 		senders.Go(func() {
 			all[i].Channel = ch.name
-			send := func(ctx context.Context) error { return ch.send(ctx, &u.Notify, m) }
+			send := func(ctx context.Context) error { return ch.send(ctx, &u.Notify, new(files), m) }
 			if err := tryRepeatedly(ctx, delays, send); err != nil {
 				all[i].Error = err.Error()
 			}

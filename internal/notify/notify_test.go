@@ -2,6 +2,7 @@ package notify
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -21,6 +22,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
+	"coffer/internal/problem"
 )
 
 // TestMain makes the pauses between attempts short.
@@ -103,7 +105,7 @@ func receive[T any](t *testing.T, c <-chan T) (v T) {
 	return v
 }
 
-var notice = Notice{Change: Began, Problems: []Problem{{ID: "overdue:letters", Kind: "overdue", Folder: "letters",
+var notice = Notice{Change: Began, Problems: problem.List{{ID: "overdue:letters", Kind: "overdue", Folder: "letters",
 	Since: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC), Text: "source letters has not been backed up for 3 days",
 	General: "a source has not been backed up for longer than it may", Hint: advice.Do("", action.BackUp.For("letters"))}}}
 
@@ -268,5 +270,37 @@ func TestPingOfUnknownCheck(t *testing.T) {
 			t.Errorf("%s: got %v", answer, err)
 		}
 		s.Close()
+	}
+}
+
+// Ransomware encrypts or deletes the settings folder along with everything else.
+func TestMessagesSurviveTheirFiles(t *testing.T) {
+	for name, attack := range map[string]func(file string) error{
+		"deleted":   os.Remove,
+		"encrypted": func(file string) error { return os.WriteFile(file, []byte("U2FsdGVkX1+9z"), 0o600) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			url, got := server(t, http.StatusOK)
+			u := user(config.Notify{Webhook: config.NotifyWebhook{URLFile: secretFile(t, url)}, PingFile: secretFile(t, url)})
+			n := New(zap.NewNop())
+			n.Remember(u)
+			if err := errors.Join(attack(u.Notify.Webhook.URLFile), attack(u.Notify.PingFile)); err != nil {
+				t.Fatal(err)
+			}
+
+			n.Tell(t.Context(), u, Notice{Change: Began, Problems: problem.List{{General: "ransomware"}}})
+			if r := <-got; !strings.Contains(string(r.body), "ransomware") {
+				t.Errorf("the webhook got %s", r.body)
+			}
+			n.Ping(t.Context(), Monitor{File: u.Notify.PingFile}, true)
+			if r := <-got; r.path != "/fail" {
+				t.Errorf("the monitor got %s", r.path)
+			}
+
+			// A test message has to show what will work after a restart.
+			if all := Test(t.Context(), u); all[0].Error == "" {
+				t.Errorf("the test has passed: %+v", all)
+			}
+		})
 	}
 }

@@ -11,12 +11,10 @@ import (
 	"maps"
 	"mime"
 	"net/http"
-	"net/url"
 	"strings"
 
 	"coffer/internal/config"
 	"coffer/internal/env"
-	"coffer/internal/secret"
 )
 
 // client follows no redirects, because the message is only for the configured address.
@@ -94,12 +92,12 @@ func (m *Message) titleAndText() (title, text string) {
 	return title, cmp.Or(text, "Problems with the backups will appear here.")
 }
 
-func (r Receiver) send(ctx context.Context, c *config.Notify, m Message) error {
+func (r Receiver) send(ctx context.Context, c *config.Notify, f *files, m Message) error {
 	p, err := r.encode(m)
 	if err != nil {
 		return fmt.Errorf("encoding a notification: %w", err)
 	}
-	return postToFile(ctx, *r.File(c), p)
+	return postToFile(ctx, f, *r.File(c), p)
 }
 
 // Try sends a test message to an address that is not in the settings yet.
@@ -121,8 +119,8 @@ func postOnce(ctx context.Context, address string, p payload) error {
 }
 
 // postToFile reads a secret URL from file and posts p to that URL.
-func postToFile(ctx context.Context, file string, p payload) error {
-	address, err := secret.Read(file)
+func postToFile(ctx context.Context, f *files, file string, p payload) error {
+	address, err := f.address(file)
 	if err != nil {
 		return fmt.Errorf("reading the address: %w", err)
 	}
@@ -139,8 +137,8 @@ var statusOfBody = map[string]int{
 // post sends p to address in an HTTP POST request. The address is secret, so errors refer to it by the given name. If
 // retrying would not help, the error is a [permanentError].
 func post(ctx context.Context, address, name string, p payload) error {
-	u, err := url.Parse(address)
-	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") {
+	u, ok := parseAddress(address)
+	if !ok {
 		return &permanentError{fmt.Errorf("%s is not an http:// or https:// address", name)}
 	}
 	if p.suffix != "" {

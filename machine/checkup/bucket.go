@@ -7,6 +7,7 @@ import (
 
 	"coffer/internal/action"
 	"coffer/internal/advice"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/upstream/s3"
 )
@@ -17,24 +18,25 @@ const versionDays = 30
 
 // Bucket warns if the bucket of a target keeps the data that coffer deletes, or has lifecycle rules that delete or
 // archive backups. It finds nothing for other kinds of targets.
-func Bucket(ctx context.Context, t *machine.Target) machine.Findings {
-	var f machine.Findings
+func Bucket(ctx context.Context, t *machine.Target) problem.List {
+	var f problem.List
 	if t.Kind() != "bucket" {
 		return nil
 	}
 
 	versioned, rules, err := bucketSettings(ctx, t)
 	if err != nil {
-		f.Warn("bucket", advice.Do("Try again", action.ShowFullStatus), "the settings of %q could not be read: %v", t.Name, err)
+		f.Warn(KindBucket, advice.Do("Try again", action.ShowFullStatus), "the settings of %q could not be read: %v", t.Name, err)
+		f[0].Timing = problem.Timing{Transient: true, After: 3 * day, Once: true}
 		return f
 	}
 
 	switch {
 	case versioned && rules == nil:
-		f.Warn("bucket", advice.Say("coffer cannot see whether such a rule exists.").Then(addVersionRule(t)),
+		f.Warn(KindBucket, advice.Say("coffer cannot see whether such a rule exists.").Then(addVersionRule(t)),
 			"%q keeps old versions, so deleted backups are billed until a lifecycle rule removes them", t.Name)
 	case versioned && !rules.ExpiresVersions:
-		f.Warn("bucket", addVersionRule(t), "%q keeps old versions forever, so deleting backups frees no space", t.Name)
+		f.Warn(KindBucket, addVersionRule(t), "%q keeps old versions forever, so deleting backups frees no space", t.Name)
 	}
 	if rules == nil {
 		return f
@@ -43,15 +45,15 @@ func Bucket(ctx context.Context, t *machine.Target) machine.Findings {
 	instant := advice.Say("Remove that rule at the provider, or switch it to a class with instant access.")
 	if rules.Deletes {
 		err := fmt.Errorf("a lifecycle rule deletes objects at %q by age, which destroys new backups, too", t.Name)
-		f.Fail("bucket", err, advice.Say("Remove that rule at the provider. coffer deletes old backups itself."))
+		f.Fail(KindBucket, err, advice.Say("Remove that rule at the provider. coffer deletes old backups itself."))
 	}
 	if rules.Archive != "" {
 		err := fmt.Errorf("a lifecycle rule moves the backups at %q to %s, from which coffer cannot restore",
 			t.Name, rules.Archive)
-		f.Fail("bucket", err, instant)
+		f.Fail(KindBucket, err, instant)
 	}
 	if rules.ArchivesVersions {
-		f.Warn("bucket", instant, "a lifecycle rule archives old versions at %q, so coffer could not undo an attack", t.Name)
+		f.Warn(KindBucket, instant, "a lifecycle rule archives old versions at %q, so coffer could not undo an attack", t.Name)
 	}
 	return f
 }

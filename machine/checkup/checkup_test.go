@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/history"
@@ -18,8 +19,8 @@ import (
 	"coffer/upstream"
 )
 
-// TestFindingsShare: the findings are complete although a target is on a network disk that does not answer.
-func TestFindingsShare(t *testing.T) {
+// TestDiagnoseDeadShare: the diagnosis is complete although a target is on a network disk that does not answer.
+func TestDiagnoseDeadShare(t *testing.T) {
 	if !testuser.Alone(t) {
 		return
 	}
@@ -35,7 +36,7 @@ func TestFindingsShare(t *testing.T) {
 	testuser.DeadShare(t, filepath.Join(dir, "nas"))
 	defer func(limit time.Duration) { testTimeout = limit }(testTimeout)
 	testTimeout = time.Millisecond
-	if all := All(t.Context(), m); !slices.ContainsFunc(all, func(f machine.Finding) bool { return f.Text == `"nas" is not responding` }) {
+	if all := Diagnose(t.Context(), m); !slices.ContainsFunc(all, func(f problem.Problem) bool { return f.Text == `"nas" is not responding.` }) {
 		t.Errorf("got %+v", all)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,27 +16,21 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
+	"coffer/internal/problem"
 	"coffer/machine"
 )
 
-// DiskRisks warns about each target whose disk is a poor place for backups. It does not access network shares.
-func DiskRisks(m *machine.Machine) (all []machine.Finding) {
-	for _, t := range m.Targets() {
-		all = append(all, DiskRisk(t)...)
-	}
-	return all
-}
-
-// DiskRisk warns if t's disk is a poor place for backups, for example because it also holds the original files.
-func DiskRisk(t *machine.Target) []machine.Finding {
+// DiskRisk warns if t's disk is a poor place for backups, for example because it also holds the original files. It
+// does not access network shares.
+func DiskRisk(t *machine.Target) problem.List {
 	return append(sameDisk(t), fragileDisk(t)...)
 }
 
 // fragileDisk warns if t is on a file system (NTFS) where a pulled cable or a power cut can damage completed backups.
-func fragileDisk(t *machine.Target) (all machine.Findings) {
+func fragileDisk(t *machine.Target) (all problem.List) {
 	dir := realPath(t.Dir())
 	if dir != "" && disk.IsFragile(dir) {
-		all.Warn("disk",
+		all.Warn(KindDisk,
 			advice.Do("Always eject it before you unplug it. A disk with exFAT or ext4 is safer", action.AddTarget),
 			"%q uses NTFS, so a pulled cable or a power cut during a backup can damage older backups", t.Name)
 	}
@@ -46,9 +39,10 @@ func fragileDisk(t *machine.Target) (all machine.Findings) {
 
 // sameDisk warns if a target is on the same physical disk as a folder that is backed up. It also warns of a target in
 // the folder of a cloud drive, because the backups may be only in a cache on this machine.
-func sameDisk(t *machine.Target) []machine.Finding {
+func sameDisk(t *machine.Target) (found problem.List) {
 	if err := machine.RefuseCloudFolder(t.Target); err != nil {
-		return []machine.Finding{{Check: "disk", State: "warning", Text: err.Error(), Fix: errhint.Of(err)}}
+		found.Warn(KindDisk, errhint.Of(err), "%v", err)
+		return found
 	}
 
 	own := drives(t.Dir())
@@ -60,10 +54,9 @@ func sameDisk(t *machine.Target) []machine.Finding {
 			continue
 		}
 		if slices.ContainsFunc(drives(f.Path), func(d string) bool { return slices.Contains(own, d) }) {
-			return []machine.Finding{{Check: "disk", State: "warning",
-				Fix: advice.Do("Back up to another disk or a bucket", action.AddTarget),
-				Text: fmt.Sprintf("%q is on the same disk as %s, so a disk failure would destroy both", t.Name,
-					f.Name)}}
+			found.Warn(KindDisk, advice.Do("Back up to another disk or a bucket", action.AddTarget),
+				"%q is on the same disk as %s, so a disk failure would destroy both", t.Name, f.Name)
+			return found
 		}
 	}
 	return nil
@@ -101,16 +94,16 @@ func (f *findings) swap(list string) {
 	// The file does not exist on macOS, which encrypts its swap, or if Linux was built without swap.
 	b, err := os.ReadFile(list)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		f.Warn("memory", nil, "coffer cannot tell whether swap is encrypted: %v", err)
+		f.Warn(KindSwap, nil, "coffer cannot tell whether swap is encrypted: %v", err)
 		return
 	}
 
 	if unencrypted := unencryptedSwaps(b); len(unencrypted) > 0 {
-		f.Warn("memory", advice.Do("encrypt it, or use zram", action.Shell("sudo swapoff "+unencrypted[0])),
+		f.Warn(KindSwap, advice.Do("encrypt it, or use zram", action.Shell("sudo swapoff "+unencrypted[0])),
 			"swap that may not be encrypted: %s",
 			strings.Join(unencrypted, " "))
 	} else {
-		f.OK("memory", "swap is encrypted, or there is none")
+		f.OK(KindSwap, "swap is encrypted, or there is none")
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 	"coffer/upstream/s3"
 )
 
-const lockCheck = "lock"
+const lockCheck = KindLock
 
 // immutability adds findings on whether malware with this machine's S3 credentials could destroy the backups in
 // bucket t. This risk is normal for an ordinary bucket, so it counts as a failure only if Object Lock is configured.

@@ -10,6 +10,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/machine"
 )
 
@@ -19,38 +20,38 @@ const (
 	differedShown = 7 * day // how long the status names a file that has changed without a sign
 )
 
-// Rounds reports how long backups take to reread every file on a file system, and warns if that is too long. Backups
+// rounds reports how long backups take to reread every file on a file system, and warns if that is too long. Backups
 // gradually reread files to catch edits that preserve size and mtime.
 //
-// A file system is listed only if it has no real ctime or is too large to reread in a year. Rounds reads only local
+// A file system is listed only if it has no real ctime or is too large to reread in a year. It reads only local
 // state.
-func Rounds(m *machine.Machine) (found machine.Findings) {
+func rounds(m *machine.Machine) (found problem.List) {
 	for _, f := range m.Settings.Folders {
-		rounds, err := backup.RereadRounds(m.RereadDir(f))
+		all, err := backup.RereadRounds(m.RereadDir(f))
 		if err != nil {
-			found.Warn("reread", advice.Say("The next backup starts a new pass."),
+			found.Warn(KindReread, advice.Say("The next backup starts a new pass."),
 				"the record of unchanged files cannot be read: %v", err)
 		}
 
-		for _, round := range rounds {
+		for _, round := range all {
 			days := human.Count(int64(math.Ceil(float64(round.Length)/float64(day))), "day")
 			text := fmt.Sprintf("backups reread all files in %s within %s to find changes that preserve size and time",
 				config.FolderName(round.Top), days)
 			if !round.Late {
-				found.OK("reread", "%s", text)
+				found.OK(KindReread, "%s", text)
 			} else {
-				found.Warn("reread", advice.Do("To read them now", action.Reread.For(f.Name)), "%s", text)
+				found.Warn(KindReread, advice.Do("To read them now", action.Reread.For(f.Name)), "%s", text)
 			}
 		}
 	}
 	return found
 }
 
-// Differed warns about each folder in which file contents recently changed while size and timestamps did not. It
+// differed warns about each folder in which file contents recently changed while size and timestamps did not. It
 // reads only local state.
-func Differed(m *machine.Machine) (found machine.Findings) {
+func differed(m *machine.Machine) (found problem.List) {
 	for _, f := range m.Settings.Folders {
-		// Rounds reports the error.
+		// The full status reports the error.
 		recent, _ := backup.Differed(m.RereadDir(f), differedShown)
 		if len(recent) == 0 {
 			continue
@@ -63,7 +64,7 @@ func Differed(m *machine.Machine) (found machine.Findings) {
 		}
 		fix := advice.Do("VeraCrypt does this, but so does a failing disk. Older versions",
 			action.ShowHistory.For(first))
-		found.Warn("differed", fix, "%s changed but kept its size and timestamp. The new content was saved", files)
+		found.Warn(KindDiffered, fix, "%s changed but kept its size and timestamp. The new content was saved", files)
 	}
 	return found
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"coffer/internal/problem"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -19,17 +20,17 @@ func TestExposedSecrets(t *testing.T) {
 
 	before := findings{Machine: m}
 	before.secrets()
-	if len(before.Findings) != 3 {
-		t.Fatalf("got %+v", before.Findings)
+	if len(before.List) != 3 {
+		t.Fatalf("got %+v", before.List)
 	}
-	for _, finding := range before.Findings {
-		testuser.Shell(t, dir, finding.Fix.String())
+	for _, finding := range before.List {
+		testuser.Shell(t, dir, finding.Hint.String())
 	}
 
 	after := findings{Machine: m}
 	after.secrets()
-	if len(after.Findings) != 1 || after.Findings[0].Text != "only you can read the secret files" {
-		t.Errorf("after the commands: %+v", after.Findings)
+	if len(after.List) != 1 || after.List[0].Text != "Only you can read the secret files." {
+		t.Errorf("after the commands: %+v", after.List)
 	}
 }
 
@@ -48,7 +49,7 @@ func TestUnencryptedSwaps(t *testing.T) {
 func TestUnreadableSwaps(t *testing.T) {
 	var f findings
 	f.swap(t.TempDir())
-	if len(f.Findings) != 1 || f.Findings[0].State != "warning" {
-		t.Errorf("got %+v", f.Findings)
+	if len(f.List) != 1 || f.List[0].Severity != problem.Warning {
+		t.Errorf("got %+v", f.List)
 	}
 }

@@ -82,7 +82,7 @@ func TestSharesAreNamed(t *testing.T) {
 	testuser.DeadMount(t, safe, "fuse.gocryptfs", "/encrypted")
 
 	found := machine.SharesLeftOut([]config.Folder{{Path: home}})
-	if len(found) != 1 || !strings.Contains(found[0].Fix.String(), "coffer add "+nas) {
+	if len(found) != 1 || !strings.Contains(found[0].Hint.String(), "coffer add "+nas) {
 		t.Errorf("got %+v", found)
 	}
 	for name, folders := range map[string][]config.Folder{

@@ -14,6 +14,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/vault/client"
@@ -26,7 +27,7 @@ import (
 //
 // The duration is a grace period before an unreachable server causes a warning. If it is nonzero, having too few
 // reachable servers counts as a failure only after a week, and never if the user has a printed key.
-func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, []machine.Finding) {
+func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*client.Report, problem.List) {
 	v := m.VaultClient()
 	if !v.Joined() {
 		return nil, nil
@@ -35,8 +36,8 @@ func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 	f := &vaultFindings{Machine: m, hasPaper: m.Ring.Profile().Has(keyring.MethodPaper)}
 	r, err := v.Check(ctx)
 	if err != nil {
-		f.Fail("vault", err, errhint.Of(err))
-		return nil, f.Findings
+		f.Fail(problem.Vault, err, errhint.Of(err))
+		return nil, f.List
 	}
 
 	if p := r.Password; p != nil {
@@ -46,10 +47,10 @@ func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 			err = nil
 		}
 		f.password(r, patience)
-		f.Findings = append(f.Findings, m.OldCards(p.Card)...)
+		f.List = append(f.List, m.OldCards(p.Card)...)
 	}
 	if err != nil {
-		f.Warn("vault", nil, "storing the card and the metadata: %v", err)
+		f.Warn(problem.Vault, nil, "storing the card and the metadata: %v", err)
 	}
 
 	f.olderPasswords(ctx, r)
@@ -57,9 +58,9 @@ func Vault(ctx context.Context, m *machine.Machine, patience time.Duration) (*cl
 	f.coverage(r)
 	f.votes(r)
 	if r.Password == nil {
-		f.OK("vault", "you can use the vault but have not set a password yet")
+		f.OK(problem.Vault, "you can use the vault but have not set a password yet")
 	}
-	return r, f.Findings
+	return r, f.List
 }
 
 // olderPasswords disables the passwords of old backup keys after a key rotation. It waits until this is safe: the new
@@ -76,7 +77,7 @@ func (f *vaultFindings) olderPasswords(ctx context.Context, r *client.Report) {
 	for _, t := range f.Targets() {
 		renewed, err := t.BackupKeys().HasBackupWithNewest(ctx)
 		if err != nil {
-			f.Fail("vault", err, nil)
+			f.Fail(problem.Vault, err, nil)
 		}
 		retire = retire && renewed
 	}
@@ -84,42 +85,42 @@ func (f *vaultFindings) olderPasswords(ctx context.Context, r *client.Report) {
 	const until = "It stops working once the new key is on paper, its password works, and every target has a backup with it."
 	switch older, err := f.VaultClient().CheckOlder(ctx, retire); {
 	case err != nil:
-		f.Warn("vault", nil, "the password of your old key may still work: %v", err)
+		f.Warn(problem.Vault, nil, "the password of your old key may still work: %v", err)
 	case older.Guesses > 0:
-		f.Warn("vault", advice.Say(until),
+		f.Warn(problem.Vault, advice.Say(until),
 			"someone has tried %s with the card of your old key", human.Count(older.Guesses, "password"))
 	case older.Passwords > 0:
-		f.OK("vault", "the password of your old key still opens older backups. %s", until)
+		f.OK(problem.Vault, "the password of your old key still opens older backups. %s", until)
 	}
 }
 
 // Vote reminds the user, after a key rotation, to transfer their voting right in the vault to the new backup key. It
 // also reports unreadable local vault state. Unlike [Vault], it does not contact any server.
-func Vote(m *machine.Machine) (f machine.Findings) {
+func Vote(m *machine.Machine) (f problem.List) {
 	oldKeyVotes, err := m.VaultClient().OldKeyVotes()
 	switch {
 	case errors.Is(err, client.ErrNoVault):
 	case err != nil:
-		f.Fail("vault", err, errhint.Of(err))
+		f.Fail(problem.Vault, err, errhint.Of(err))
 	case oldKeyVotes:
-		f.OK(Joining, `your old key still has your vote in the vault. %q explains how to move it`, action.ShowFriends)
+		f.Inform(problem.Vault, nil, `your old key still has your vote in the vault. %q explains how to move it`, action.ShowFriends)
 	}
 	return f
 }
 
-// VaultUsed returns when the vault was last used by any process on this machine.
-func VaultUsed(m *machine.Machine) time.Time {
+// vaultUsed returns a value that changes whenever any process on this machine uses the vault.
+func vaultUsed(m *machine.Machine) any {
 	info, err := os.Stat(keyring.Vault(m.Settings.StateDir).Path)
 	if err != nil {
-		return time.Time{}
+		return nil
 	}
-	return info.ModTime()
+	return info.ModTime().UnixNano()
 }
 
 // vaultFindings collects the results of checks.
 type vaultFindings struct {
 	*machine.Machine
-	machine.Findings
+	problem.List
 	hasPaper bool // a paper key opens the backups, too
 }
 
@@ -158,7 +159,7 @@ func (f *vaultFindings) blocked(r *client.Report, blocked *client.Blocked) {
 		}
 
 		if r.IsMember && name == r.Name {
-			f.Warn("vault", advice.Do("Check it", action.CheckServer), "your server %s", text)
+			f.Warn(problem.Vault, advice.Do("Check it", action.CheckServer), "your server %s", text)
 			continue
 		}
 
@@ -168,7 +169,7 @@ func (f *vaultFindings) blocked(r *client.Report, blocked *client.Blocked) {
 		if !r.IsMember {
 			fix = advice.Say("Call " + name + ". If this lasts for days, tell the other friends.")
 		}
-		f.Warn("vault", fix, "%s's server %s", name, text)
+		f.Warn(problem.Vault, fix, "%s's server %s", name, text)
 	}
 }
 
@@ -195,13 +196,13 @@ func (f *vaultFindings) passwordGuesses(r *client.Report) {
 		if len(disks) > 0 {
 			fix = advice.Say("The card is on " + human.And(disks) + ". Who can read it there?").Then(fix)
 		}
-		f.Fail("vault", errors.New("someone has used up all ten tries, so your password does not work. "+
+		f.Fail(problem.Vault, errors.New("someone has used up all ten tries, so your password does not work. "+
 			"Find out how they got your card"), fix)
 	case p.NewCard:
-		f.Warn("vault", advice.Do("Your password stays the same. Print the card", action.PrintSheet),
+		f.Warn(problem.Vault, advice.Do("Your password stays the same. Print the card", action.PrintSheet),
 			"someone has used up all ten tries. You have a new card, and the old one no longer works")
 	case p.Guesses > 0:
-		f.Warn("vault", advice.Do("Was it you?", action.TryPassword).
+		f.Warn(problem.Vault, advice.Do("Was it you?", action.TryPassword).
 			Do("If not", action.ReplaceCard),
 			"someone has tried %d of 10 passwords with your card", p.Guesses)
 	}
@@ -214,20 +215,20 @@ func (f *vaultFindings) passwordRenewal(r *client.Report) {
 	blocked, isBlocked := errors.AsType[*client.Blocked](p.Renewal)
 	switch {
 	case r.Name == "":
-		f.Warn("vault", advice.Do("Ask a friend for an invitation and enter it here", action.JoinVault),
+		f.Warn(problem.Vault, advice.Do("Ask a friend for an invitation and enter it here", action.JoinVault),
 			"you were removed or the friend who invited you has left, so coffer cannot renew your password")
 	case errors.Is(p.Renewal, client.ErrUnknownPassword):
-		f.Warn("vault", advice.Do("Type it once", action.TryPassword).
+		f.Warn(problem.Vault, advice.Do("Type it once", action.TryPassword).
 			Do("Or set a new one", action.SetPassword),
 			"the servers have changed, and this machine does not know your password")
 	case errors.Is(p.Renewal, client.ErrFewer):
-		f.Warn("vault", advice.Do("If you agree", action.RenewPassword),
+		f.Warn(problem.Vault, advice.Do("If you agree", action.RenewPassword),
 			"there are fewer friends now. With your card, %s of them together could guess your password",
 			strings.ToLower(numberWords[r.Threshold]))
 	case isBlocked:
 		f.blocked(r, blocked)
 	case p.Renewal != nil:
-		f.Warn("vault", nil, "renewing your password: %v", p.Renewal)
+		f.Warn(problem.Vault, nil, "renewing your password: %v", p.Renewal)
 	}
 }
 
@@ -245,7 +246,7 @@ func (f *vaultFindings) passwordServers(r *client.Report, patience time.Duration
 	case p.Guesses == protocol.Budget, spare < 0 && waiting:
 		// Either passwordGuesses has reported the failure, or a silent server still has time to return.
 	case spare < 0 && patience > 0 && f.mayBeAway(r):
-		f.Warn("vault", advice.Say("If this machine is offline or away from home, that is normal.").Then(SeeFriends),
+		f.Warn(problem.Vault, advice.Say("If this machine is offline or away from home, that is normal.").Then(SeeFriends),
 			"this machine cannot reach enough servers to check your password")
 	case spare < 0:
 		fix := SeeFriends
@@ -253,15 +254,15 @@ func (f *vaultFindings) passwordServers(r *client.Report, patience time.Duration
 			fix = advice.Say("The paper key needs no server.").Then(fix)
 		}
 		const text = "your password does not work now: it needs %s but has %d"
-		f.Fail("vault", fmt.Errorf(text, human.Count(p.Needed, "server"), p.Working), fix)
+		f.Fail(problem.Vault, fmt.Errorf(text, human.Count(p.Needed, "server"), p.Working), fix)
 	case p.Needed < r.Threshold:
-		f.OK("vault", "your password works. coffer renews it for all friends as soon as their servers respond")
+		f.OK(problem.Vault, "your password works. coffer renews it for all friends as soon as their servers respond")
 	case len(r.Friends) == 1:
-		f.OK("vault", "%s", Protection(r))
+		f.OK(problem.Vault, "%s", Protection(r))
 	case spare > 1:
-		f.OK("vault", "%s %s servers may fail.", Protection(r), numberWords[spare])
+		f.OK(problem.Vault, "%s %s servers may fail.", Protection(r), numberWords[spare])
 	default:
-		f.OK("vault", "%s %s server may fail.", Protection(r), numberWords[spare])
+		f.OK(problem.Vault, "%s %s server may fail.", Protection(r), numberWords[spare])
 	}
 }
 
@@ -313,20 +314,20 @@ func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 			if mine {
 				moved = advice.Do("Enter its new address, or a new server's pairing code, with", action.JoinVault)
 			}
-			f.Warn("vault", advice.Hint{call}.Then(moved), "%s", text)
+			f.Warn(problem.Vault, advice.Hint{call}.Then(moved), "%s", text)
 		case friend.Full:
-			f.Warn("vault", advice.Hint{call}, "%s has a full disk", whose)
+			f.Warn(problem.Vault, advice.Hint{call}, "%s has a full disk", whose)
 		case friend.WrongDate:
-			f.Warn("vault", advice.Hint{call}, "the clock of %s differs from this machine's", whose)
+			f.Warn(problem.Vault, advice.Hint{call}, "the clock of %s differs from this machine's", whose)
 		case friend.Unreached && mine:
 			address, _ := protocol.HostPort(friend.Address)
 			host, port, _ := net.SplitHostPort(address)
-			f.Warn("vault", advice.Sayf("In your router, forward TCP port %s to %s.", port, host),
+			f.Warn(problem.Vault, advice.Sayf("In your router, forward TCP port %s to %s.", port, host),
 				"your friends cannot reach your server")
 		case friend.Unreached:
-			f.Warn("vault", advice.Hint{call}, "the other servers cannot reach %s", whose)
+			f.Warn(problem.Vault, advice.Hint{call}, "the other servers cannot reach %s", whose)
 		case friend.Unconnected:
-			f.Warn("vault", advice.Hint{call}, "%s is not connected to the others, so it allows only one try an hour",
+			f.Warn(problem.Vault, advice.Hint{call}, "%s is not connected to the others, so it allows only one try an hour",
 				whose)
 		case p != nil && !friend.Key && f.mayBeAway(r) && p.Needed == r.Threshold && p.Renewal == nil:
 			// The server has no key share, although the password is not lost and no renewal problem is known.
@@ -334,7 +335,7 @@ func (f *vaultFindings) servers(r *client.Report, patience time.Duration) {
 				"coffer renews your password within a day.").
 				Do("To do it now", action.RenewPassword).
 				Do("If the warning persists: "+call.Text, call.Action)
-			f.Warn("vault", fix, "%s reports that it has no share of your password", whose)
+			f.Warn(problem.Vault, fix, "%s reports that it has no share of your password", whose)
 		}
 	}
 }
@@ -352,26 +353,26 @@ func (f *vaultFindings) coverage(r *client.Report) {
 	if c.Stranded > 0 {
 		text += fmt.Sprintf(". Meanwhile, %s cannot be used", human.Count(int(c.Stranded), "password"))
 	}
-	f.OK(Joining, "%s", text)
+	f.Inform(problem.Vault, nil, "%s", text)
 }
 
 // votes reports pending membership changes.
 func (f *vaultFindings) votes(r *client.Report) {
 	for _, o := range r.Removals {
 		if o.By == r.Name {
-			f.OK("vault", "you have voted to remove %s. This takes %d of the %d friends. "+
+			f.OK(problem.Vault, "you have voted to remove %s. This takes %d of the %d friends. "+
 				"If you invite %[1]s again, your vote expires at the next membership change",
 				o.Name, len(r.Friends)/2+1, len(r.Friends))
 			continue
 		}
-		f.Warn("vault", advice.Do("Do you agree?", action.RemoveFriend.For(o.Name)), "%s wants to remove %s", o.By,
+		f.Warn(problem.Vault, advice.Do("Do you agree?", action.RemoveFriend.For(o.Name)), "%s wants to remove %s", o.By,
 			o.Name)
 	}
 
 	for _, invitation := range r.Invitations {
 		switch {
 		case invitation.Users > 1:
-			f.Warn("vault", InviteAgain(r, invitation.Name), "two people have used your invitation for %s", invitation.Name)
+			f.Warn(problem.Vault, InviteAgain(r, invitation.Name), "two people have used your invitation for %s", invitation.Name)
 		case !invitation.Server, invitation.Name == r.Name:
 			// Users without a server need no vote, and an invitation for our own new key is handled below.
 		case invitation.Voted:
@@ -379,7 +380,7 @@ func (f *vaultFindings) votes(r *client.Report) {
 		default:
 			fix := advice.Do("Call "+invitation.Name+" and ask for the confirmation code",
 				action.ConfirmFriend.For(invitation.Name))
-			f.Warn("vault", fix, "%s has a server", invitation.Name)
+			f.Warn(problem.Vault, fix, "%s has a server", invitation.Name)
 		}
 	}
 
@@ -387,14 +388,14 @@ func (f *vaultFindings) votes(r *client.Report) {
 	case r.Candidacy != nil:
 		f.candidacy(r)
 	case r.NewKeyInvited:
-		f.OK(Joining, "your new key needs your server. Run %q there and enter its pairing code in %q",
+		f.Inform(problem.Vault, nil, "your new key needs your server. Run %q there and enter its pairing code in %q",
 			action.StartServer, action.JoinVault)
 	case r.OldKey:
 		who := "most friends run"
 		if len(r.Friends) == 1 {
 			who = "run"
 		}
-		f.OK(Joining, `your old key still has your vote. To move it to the new key, %s %q. `+
+		f.Inform(problem.Vault, nil, `your old key still has your vote. To move it to the new key, %s %q. `+
 			`Enter each invitation in %q`, who, action.InviteFriend.For(r.Name), action.JoinVault)
 	}
 }
@@ -418,21 +419,17 @@ func (f *vaultFindings) voted(r *client.Report, invitation client.SentInvitation
 	needed := len(r.Friends)/2 + 1
 	switch {
 	case len(r.Friends) == 1:
-		f.OK(Joining, "%s's server will join once you have voted for a second friend. "+
+		f.Inform(problem.Vault, nil, "%s's server will join once you have voted for a second friend. "+
 			"Invite one with %q", invitation.Name, action.InviteFriend)
 	case len(invitation.Backers) >= needed:
-		f.OK(Joining, "%s's server will join once the laptops of %s are online", invitation.Name,
+		f.Inform(problem.Vault, nil, "%s's server will join once the laptops of %s are online", invitation.Name,
 			human.And(invitation.Backers))
 	default:
-		f.OK(Joining, `%s needs %d votes and has %d. Each friend sends an invitation with %q `+
+		f.Inform(problem.Vault, nil, `%s needs %d votes and has %d. Each friend sends an invitation with %q `+
 			"and then enters the confirmation code", invitation.Name, needed, len(invitation.Backers),
 			action.InviteFriend.For(invitation.Name))
 	}
 }
-
-// Joining is the Check value of informational findings about a pending change of vault servers, such as the next step
-// toward becoming a member.
-const Joining = "joining"
 
 // candidacy tells the user which steps remain before their server can join the vault. Joining takes the votes of a
 // majority of members. To vote, a member sends an invitation and then confirms a code that the user reads out.
@@ -446,19 +443,19 @@ func (f *vaultFindings) candidacy(r *client.Report) {
 	toCall := slices.DeleteFunc(slices.Clone(c.Inviters), isSelf)
 	readOut := fmt.Sprintf("Call %s and read out this confirmation code: %s", human.And(toCall), c.Code)
 	if len(toCall) < len(c.Inviters) && votesLacking > 0 {
-		f.OK(Joining, `to vote for your new key, type this confirmation code into %q: %s`,
+		f.Inform(problem.Vault, nil, `to vote for your new key, type this confirmation code into %q: %s`,
 			action.ConfirmFriend.For(r.Name), c.Code)
 	}
 
 	switch alone := len(r.Friends) == 1; {
 	case votesLacking <= 0 && alone:
-		f.OK(Joining, "your server is ready. %s", firstFriends)
+		f.Inform(problem.Vault, nil, "your server is ready. %s", firstFriends)
 	case votesLacking <= 0:
-		f.OK(Joining, "your server is ready. It will join once the laptops of %s are online", human.And(c.Backers))
+		f.Inform(problem.Vault, nil, "your server is ready. It will join once the laptops of %s are online", human.And(c.Backers))
 	case len(toCall) > 0 && alone:
-		f.OK(Joining, "your server is ready. %s. %s", readOut, firstFriends)
+		f.Inform(problem.Vault, nil, "your server is ready. %s. %s", readOut, firstFriends)
 	case len(toCall) > 0:
-		f.OK(Joining, "your server is ready. %s", readOut)
+		f.Inform(problem.Vault, nil, "your server is ready. %s", readOut)
 	}
 
 	// If the votes of all inviters would not be enough, the person needs invitations from other friends.
@@ -475,9 +472,9 @@ func (f *vaultFindings) candidacy(r *client.Report) {
 	from := strings.Join(others, " or ")
 	switch linesLacking := votesLacking - len(c.Inviters); {
 	case linesLacking > 1:
-		f.OK(Joining, `your server needs %d more invitations from %s. Enter each one in %q`,
+		f.Inform(problem.Vault, nil, `your server needs %d more invitations from %s. Enter each one in %q`,
 			linesLacking, from, action.JoinVault)
 	case linesLacking == 1:
-		f.OK(Joining, `your server also needs an invitation from %s. Enter it in %q`, from, action.JoinVault)
+		f.Inform(problem.Vault, nil, `your server also needs an invitation from %s. Enter it in %q`, from, action.JoinVault)
 	}
 }

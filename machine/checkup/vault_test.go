@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/internal/problem"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testvault"
@@ -45,9 +46,9 @@ func TestBlockedRenewalNamesItsCause(t *testing.T) {
 				f.servers(report, 0)
 
 				var warnings string
-				for _, finding := range f.Findings {
-					if finding.State != "ok" {
-						warnings += fmt.Sprintf("%s. %s\n", finding.Text, finding.Fix)
+				for _, finding := range f.List {
+					if finding.Severity != problem.Passed {
+						warnings += fmt.Sprintf("%s %s\n", finding.Text, finding.Hint)
 					}
 				}
 				const want = "Cleo's server is blocking your password's renewal. " +
@@ -78,8 +79,8 @@ func TestBlockedRenewalNamesRefusal(t *testing.T) {
 	testfiles.Must(t, err)
 	f := new(vaultFindings)
 	f.password(report, 0)
-	const want = "Ben's server is blocking your password's renewal: the server is busy for 1m0s"
-	if got := f.Findings[0].Text; got != want {
+	const want = "Ben's server is blocking your password's renewal: the server is busy for 1m0s."
+	if got := f.List[0].Text; got != want {
 		t.Errorf("got %q", got)
 	}
 }
@@ -95,10 +96,10 @@ func TestSilentVault(t *testing.T) {
 		want     string
 	}{
 		{name: "holiday", silent: 6 * day, patience: day, want: "warning"},
-		{name: "only way to the backups", silent: 8 * day, patience: day, want: "failed"},
+		{name: "only way to the backups", silent: 8 * day, patience: day, want: "error"},
 		{name: "paper key", silent: 400 * day, hasPaper: true, patience: day, want: "warning"},
-		{name: "lost key", hasPaper: true, patience: day, want: "failed"},
-		{name: "the user asks", silent: time.Minute, hasPaper: true, want: "failed"},
+		{name: "lost key", hasPaper: true, patience: day, want: "error"},
+		{name: "the user asks", silent: time.Minute, hasPaper: true, want: "error"},
 	} {
 		anna := client.Friend{Name: "Anna"}
 		if c.silent > 0 {
@@ -108,8 +109,8 @@ func TestSilentVault(t *testing.T) {
 
 		f := &vaultFindings{hasPaper: c.hasPaper}
 		f.password(report, c.patience)
-		if len(f.Findings) != 1 || f.Findings[0].State != c.want {
-			t.Errorf("%s: got %+v, want %s", c.name, f.Findings, c.want)
+		if len(f.List) != 1 || f.List[0].Severity.String() != c.want {
+			t.Errorf("%s: got %+v, want %s", c.name, f.List, c.want)
 		}
 	}
 }
@@ -121,7 +122,7 @@ func TestOnlyFriendConfirmsHerself(t *testing.T) {
 		Name: "Anna", IsMember: true, Friends: []client.Friend{{Name: "Anna"}},
 		Candidacy: &client.Candidacy{Code: protocol.NewCode(), Inviters: []string{"Anna"}},
 	})
-	if len(f.Findings) != 1 || !strings.Contains(f.Findings[0].Text, "coffer friends confirm Anna") {
-		t.Errorf("%+v", f.Findings)
+	if len(f.List) != 1 || !strings.Contains(f.List[0].Text, "coffer friends confirm Anna") {
+		t.Errorf("%+v", f.List)
 	}
 }

@@ -149,7 +149,7 @@ func (h *History) repairNotes(began time.Time) (notes []report.Gap) {
 	for _, in := range h.all {
 		if in.Target.Parity().RepairedSince(began) {
 			f := in.Target.Parity().Degraded()
-			notes = append(notes, report.Gap{Kind: report.Degraded, Text: human.Sentence(f.Text), Hint: f.Fix})
+			notes = append(notes, report.Gap{Kind: report.Degraded, Text: f.Text, Hint: f.Hint})
 		}
 	}
 	return notes

@@ -274,3 +274,25 @@ func (h *History) closeAlerts(parts []Part, o RestoreOptions, done Restored) err
 	}
 	return nil
 }
+
+// closeDeletions ends the warning about each mass deletion whose folder has been restored in place from the last
+// snapshot before it.
+func (h *History) closeDeletions(parts []Part, o RestoreOptions, done Restored) error {
+	withheld := done.Before != nil && done.Before.Withheld.Count > 0
+	if o.To != "" || withheld || done.retryMayHelp() || !h.ofThisMachine() {
+		return nil
+	}
+
+	for _, event := range h.Machine.Deletions() {
+		restores := func(p Part) bool {
+			return p.Backup.ID == event.Before.ID && choose.Within(p.Path, localPath(event.Path))
+		}
+		if !slices.ContainsFunc(parts, restores) {
+			continue
+		}
+		if err := h.Machine.Journal().Restored(event); err != nil {
+			return fmt.Errorf("ending the warning about deleted files: %w", err)
+		}
+	}
+	return nil
+}

@@ -17,8 +17,8 @@ import (
 	"coffer/internal/calendar"
 	"coffer/internal/config"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/internal/safepath"
-	"coffer/machine"
 	"coffer/machine/apps"
 )
 
@@ -111,7 +111,7 @@ func Measure(ctx context.Context, f config.Folder) (int64, error) {
 // WithApps returns the sources needed to back up a folder and its application data, such as Docker volumes. It omits
 // sources that u already has. For a database server, a dump replaces the data directory. The notes tell the user what
 // was added and what cannot be saved.
-func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []config.Folder, notes machine.Findings) {
+func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []config.Folder, notes problem.List) {
 	// absPath returns the path of f with "~" expanded.
 	absPath := func(f config.Folder) string {
 		path, _ := config.Expand("/", f.Path)
@@ -123,7 +123,7 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 
 	// An unreachable Docker is worth a warning only if the folder has a Compose file.
 	if files, _ := filepath.Glob(filepath.Join(absPath(folder), "*compose.y*ml")); err != nil && len(files) > 0 {
-		notes.Warn("apps", nil, "This Docker project may store files elsewhere, but Docker is not responding: %v", err)
+		notes.Warn(problem.Database, nil, "This Docker project may store files elsewhere, but Docker is not responding: %v", err)
 	}
 
 	for _, s := range servers {
@@ -143,7 +143,7 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 	for _, v := range volumes {
 		f := config.Folder{Path: config.FolderName(v.Path), Schedule: folder.Schedule}
 		size, _ := Measure(ctx, f) // the backup reports errors
-		notes.OK("apps", "The Docker project %s also stores files in %s (%s). They are backed up, too", v.Project,
+		notes.OK(problem.Database, "The Docker project %s also stores files in %s (%s). They are backed up, too", v.Project,
 			f.Path, human.Size(size))
 		all = append(all, f)
 	}
@@ -156,7 +156,7 @@ func WithApps(ctx context.Context, u *config.User, folder config.Folder) (all []
 // TryDump tests whether the database server s can be dumped, and adds the outcome to notes. It returns the settings for
 // backing up that dump. The dump runs nightly unless the caller or u supplies a schedule.
 func TryDump(
-	ctx context.Context, u *config.User, s apps.Server, schedule []string, notes *machine.Findings,
+	ctx context.Context, u *config.User, s apps.Server, schedule []string, notes *problem.List,
 ) (dump config.Folder, works bool) {
 	dump = s.Dump()
 	dump.Schedule = schedule
@@ -176,12 +176,12 @@ func TryDump(
 
 	what := fmt.Sprintf("%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name)
 	if err != nil {
-		notes.Warn("apps", loginHint(s), "%s, and coffer cannot save a dump: %v", what, err)
+		notes.Warn(problem.Database, loginHint(s), "%s, and coffer cannot save a dump: %v", what, err)
 		return dump, false
 	}
 
-	notes.OK("apps", "%s, so coffer saves a dump", what)
-	(*notes)[len(*notes)-1].Fix = advice.Do(fmt.Sprintf("Test run: %s in %s. To save one now", human.Size(size),
+	notes.OK(problem.Database, "%s, so coffer saves a dump", what)
+	(*notes)[len(*notes)-1].Hint = advice.Do(fmt.Sprintf("Test run: %s in %s. To save one now", human.Size(size),
 		took.Round(time.Second)), action.BackUp.For(dump.Path))
 
 	// Store the path relative to "~", since a new machine may have a different home directory.

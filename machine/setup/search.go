@@ -253,10 +253,13 @@ func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps
 		case !errors.Is(p.err, seal.ErrKey):
 			gaps = append(gaps, unreadGap(p.Name, p.err, r.HowToOpen(p.Target)))
 		case p.profile.Host == last.Host && p.profile.Created.After(m.Ring.Profile().Created):
-			// The keys do not open it, and its profile shows a later key of the same host.
-			text := fmt.Sprintf("%q has backups of %q with a newer key, which was made %s.", p.Name, last.Host,
-				human.When(p.profile.Created, time.Now()))
-			gaps = append(gaps, report.Gap{Kind: report.ReplacedKey, Text: text, Hint: useNewKey})
+			// Host names are not unique, so nothing tells whether the user has run setup again or these are a neighbour's.
+			gaps = append(gaps, report.Gap{
+				Kind: report.ReplacedKey,
+				Text: fmt.Sprintf("%q has backups that your key does not open. A computer that is also called %q started them %s.",
+					p.Name, last.Host, human.When(p.profile.Created, time.Now())),
+				Hint: advice.Say("If they are someone else's, you have all your backups.").Then(useNewKey),
+			})
 		}
 	}
 	return gaps

@@ -16,6 +16,8 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/durable"
 	"coffer/internal/flock"
+	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
@@ -144,16 +146,23 @@ func Check(m *machine.Machine) Reasons {
 	return Stale(printed, Now(m))
 }
 
-// Findings reports the most urgent reason to reprint the recovery sheet; see [Check]. This is normally a warning. It is
-// a failure if the owner has no current recovery secret on paper.
-func Findings(m *machine.Machine) (f machine.Findings) {
-	const check = "sheet"
-	fix := advice.Do("Print it", action.PrintSheet)
+// printGrace delays the notification about a sheet, because the owner may still be printing it.
+const printGrace = time.Hour
+
+// Problems reports the most urgent reason to reprint the recovery sheet; see [Check]. This is normally a warning, of
+// which the user is notified once. It is an error if the owner has no current recovery secret on paper.
+func Problems(m *machine.Machine) problem.List {
+	p := problem.Problem{
+		ID:     "no sheet",
+		Kind:   problem.Sheet,
+		Hint:   advice.Do("Print it", action.PrintSheet),
+		Timing: problem.Timing{After: printGrace},
+	}
 
 	printed, err := load(m.Settings.StateDir)
 	if err != nil {
-		f.Fail(check, fmt.Errorf("coffer cannot tell whether your recovery sheet is up to date: %w", err), fix)
-		return f
+		p.Text = human.Sentence("coffer cannot tell whether your recovery sheet is up to date: " + err.Error())
+		return problem.List{p}
 	}
 
 	r := Stale(printed, Now(m))
@@ -163,15 +172,17 @@ func Findings(m *machine.Machine) (f machine.Findings) {
 	if r.Card == NewCard {
 		reason = NewCard
 	}
-
-	text := "print a new recovery sheet, because " + string(reason)
-	switch {
-	case r.Missing:
-		f.Fail(check, errors.New(text), fix)
-	case reason != "":
-		f.Warn(check, fix, "%s", text)
+	if !r.Missing && reason == "" {
+		return nil
 	}
-	return f
+
+	p.Text = human.Sentence("print a new recovery sheet, because " + string(reason))
+	if !r.Missing {
+		p.ID = "old sheet"
+		p.Severity = problem.Warning
+		p.Once = true
+	}
+	return problem.List{p}
 }
 
 // NoteAnswers records whether any server address on the printed recovery card still works. Call it after checking the

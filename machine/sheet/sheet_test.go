@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
@@ -182,12 +183,12 @@ func TestDamagedRecord(t *testing.T) {
 	key := seal.NewKey()
 	m := newMachine(t, key)
 	testfiles.Must(t, os.WriteFile(filepath.Join(m.Settings.StateDir, recordFile), []byte(`{"keys": [{"id`), 0o600))
-	if f := Findings(m); len(f) != 1 || f[0].State != "failed" || !strings.Contains(f[0].Text, "sheet.json is damaged") {
+	if f := Problems(m); len(f) != 1 || f[0].Severity != problem.Error || !strings.Contains(f[0].Text, "sheet.json is damaged") {
 		t.Errorf("got %+v", f)
 	}
 
 	testfiles.Must(t, RecordKeyAlone(m.Settings.StateDir, key))
-	if f := Findings(m); len(f) != 0 {
+	if f := Problems(m); len(f) != 0 {
 		t.Errorf("got %+v", f)
 	}
 }

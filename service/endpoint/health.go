@@ -16,7 +16,7 @@ import (
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
-	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/internal/sleep"
 	"coffer/machine"
 	"coffer/proxy"
@@ -129,7 +129,7 @@ func (h *health) status(t *machine.Target) daemon.EndpointHealth {
 }
 
 // problems returns the failure of the endpoint at the target t, if there is one.
-func (h *health) problems(t *machine.Target) []daemon.Problem {
+func (h *health) problems(t *machine.Target) problem.List {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.failure == nil {
@@ -138,12 +138,12 @@ func (h *health) problems(t *machine.Target) []daemon.Problem {
 
 	const general = "the S3 endpoint is not working"
 	reason, remedy := explainFailure(t, h.failure)
-	p := daemon.Problem{Kind: notify.Endpoint, General: general, Text: human.Sentence(general + ": " + reason)}
+	p := problem.Problem{Kind: problem.Endpoint, General: general, Text: human.Sentence(general + ": " + reason)}
 	p.Hint = remedy.Do("Test it", action.EnableEndpoint)
 	if !h.requestFailed {
-		p.After = unusedGrace
+		p.Timing = problem.Timing{Transient: true, After: unusedGrace}
 	}
-	return []daemon.Problem{p}
+	return problem.List{p}
 }
 
 // explainFailure describes the endpoint's failure on target t for the user, and suggests a remedy if one is known. It

@@ -10,12 +10,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
-	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/internal/sleep"
 	"coffer/machine"
 	"coffer/proxy/objects"
@@ -573,24 +572,26 @@ func (v *mover) erase(ctx context.Context, e *instance, t *machine.Target, repos
 // problems returns a status problem if a move of the S3 objects is in progress or has failed.
 //
 // It leaves ownership conflicts with another machine to [Runner.Problems], unless the objects may already have moved.
-func (v *mover) problems(e *instance) []daemon.Problem {
+func (v *mover) problems(e *instance) problem.List {
 	// An empty update reads the status.
 	status := v.update(func(*MoveStatus) {})
-	p := daemon.Problem{ID: "move", Kind: notify.Objects}
+	p := problem.Problem{ID: "move", Kind: problem.Objects}
 	switch {
 	case status.Phase == MoveCopying, status.Phase == MoveVerifying:
 		p.General = "the objects of the S3 endpoint are being moved, so clients can only read"
 		p.Text = human.Sentence(p.General)
 		p.Hint = advice.Do("To follow its progress", action.MoveObjects)
-		p.Minor = true
-		p.After = objects.LateAfter
+		p.Severity = problem.Warning
+		p.Timing = problem.Timing{Transient: true, After: objects.LateAfter}
 	case status.Error != "" && (e.moved.Load() || !status.displaced):
 		p.General = "the move of the S3 endpoint's objects is not finished"
 		p.Text = human.Sentence(p.General + ": " + status.Error)
 		p.Hint = advice.Do("To continue it", action.MoveObjects)
-		p.Minor = !e.moved.Load()
+		if !e.moved.Load() {
+			p.Severity = problem.Warning
+		}
 	default:
 		return nil
 	}
-	return []daemon.Problem{p}
+	return problem.List{p}
 }

@@ -26,12 +26,11 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"coffer/backup/osfs"
-	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/human"
-	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/internal/secret"
 	"coffer/internal/serve"
 	"coffer/internal/sleep"
@@ -70,20 +69,20 @@ type instance struct {
 }
 
 // Problems reports endpoint failures, damaged objects and unfinished moves.
-func (runner *Runner) Problems() (all []daemon.Problem) {
+func (runner *Runner) Problems() (all problem.List) {
 	runner.mu.Lock()
 	defer runner.mu.Unlock()
 
-	add := func(kind notify.ProblemKind, general string, detail any, do advice.Hint) {
-		all = append(all, daemon.Problem{Kind: kind, Text: human.Sentence(fmt.Sprint(general, ": ", detail)),
+	add := func(kind problem.Kind, general string, detail any, do advice.Hint) {
+		all = append(all, problem.Problem{Kind: kind, Text: human.Sentence(fmt.Sprint(general, ": ", detail)),
 			General: general, Hint: do})
 	}
 
 	if runner.fault != nil {
-		add(notify.Endpoint, "the S3 endpoint is not working: its settings are invalid", runner.fault,
+		add(problem.Endpoint, "the S3 endpoint is not working: its settings are invalid", runner.fault,
 			advice.Do("", action.EditSettings))
 	} else if runner.active != nil && runner.otherEndpoint != nil {
-		add(notify.Endpoint, "the S3 endpoint is not working", runner.otherEndpoint,
+		add(problem.Endpoint, "the S3 endpoint is not working", runner.otherEndpoint,
 			advice.Do("To turn off the endpoint here", action.DisableEndpoint).
 				Do("To stop the other one and take over its objects", action.EnableEndpoint))
 	} else if runner.active != nil {
@@ -99,10 +98,10 @@ func (runner *Runner) Problems() (all []daemon.Problem) {
 		if len(lost) > 1 {
 			first += " and others"
 		}
-		add(notify.Objects, "objects of the S3 endpoint are lost or damaged", first,
+		add(problem.Objects, "objects of the S3 endpoint are lost or damaged", first,
 			advice.Do("To list them", action.CheckQuickly))
 	} else if len(damage.Foreign) > 0 {
-		add(notify.Objects, "the S3 endpoint has files that it cannot read", fmt.Sprintf("at %q", runner.active.target.Name),
+		add(problem.Objects, "the S3 endpoint has files that it cannot read", fmt.Sprintf("at %q", runner.active.target.Name),
 			advice.Do("To list them", action.CheckQuickly))
 	}
 	return append(all, runner.mover.problems(runner.active)...)

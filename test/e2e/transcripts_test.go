@@ -53,7 +53,7 @@ Where should the backups go?`)
 	s.Sees("coffer can write, read and delete there.")
 	s.Ends(0)
 
-	anna.shows(1, `! The service is not running, so new changes are not backed up. Earlier backups are safe.
+	anna.shows(1, `! The service is not running, so new changes are not backed up.
   Start it: …
 
   anna-backups  bucket`, "status")

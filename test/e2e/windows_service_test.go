@@ -112,7 +112,7 @@ func TestWindowsService(t *testing.T) {
 	defer stranger.Close()
 	go http.Serve(stranger, nil)
 	w.write(stateOnWindows+"/control.sock", stranger.Addr().String()+" "+strings.Repeat("00", 32))
-	w.shows(1, "Earlier backups are safe.\n  Start it: coffer service start", "status")
+	w.shows(1, "so new changes are not backed up.\n  Start it: coffer service start", "status")
 	click = w.doubleClick(user, "web")
 	user.sees("Everything is backed up")
 	w.endsWell(click)

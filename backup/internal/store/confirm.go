@@ -57,6 +57,18 @@ func (s *Store) MarkLost(name pack.Name) {
 	}
 }
 
+// LostObjects returns the names of the packs that reads have found missing or damaged, except those marked for deletion.
+func (s *Store) LostObjects() (objects []string) {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	for name := range s.lost {
+		if !s.removed.has(name) {
+			objects = append(objects, PackName(name))
+		}
+	}
+	return objects
+}
+
 // AddUnindexed makes the chunks of an unindexed pack readable. The pack is marked Lost, so writers upload these
 // chunks again instead of deduplicating against it.
 func (s *Store) AddUnindexed(manifest *pack.Manifest) {

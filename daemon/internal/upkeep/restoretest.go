@@ -27,6 +27,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/internal/safepath"
 	"coffer/machine"
 	"coffer/machine/apps"
@@ -84,7 +85,7 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 
 	files := 0
 	bad := 0
-	var dumps machine.Findings
+	var dumps problem.List
 	for _, folder := range k.Folders {
 		s := newest[folder.Name]
 		if s == nil {
@@ -132,7 +133,7 @@ func presentBackups(repo *backup.Repo, all []*snapshot.Snapshot, host string) ma
 // findings. It returns a [Damage] error if the server rejects the dump. If the server cannot be started, it only adds
 // a warning.
 func testDump(
-	ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, server apps.Server, found *machine.Findings,
+	ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot, server apps.Server, found *problem.List,
 ) error {
 	file, err := repo.ReadFile(ctx, s, s.File())
 	if err != nil {
@@ -149,10 +150,10 @@ func testDump(
 		return damage(fmt.Errorf("%s: %w", s.Source, err),
 			advice.Do("Inspect it", action.PipeFile.For(s.Source, "less")))
 	case err != nil:
-		found.Warn("dump", nil, "%s was not loaded: %s", s.Source, strings.ReplaceAll(err.Error(), "\n", " "))
+		found.Warn(problem.Dump, nil, "%s was not loaded: %s", s.Source, strings.ReplaceAll(err.Error(), "\n", " "))
 		return nil
 	}
-	found.OK("dump", "An empty %s server loaded %s from %s", server.Name, human.Count(tables, "table"), s.Source)
+	found.OK(problem.Dump, "An empty %s server loaded %s from %s", server.Name, human.Count(tables, "table"), s.Source)
 	return nil
 }
 

@@ -22,6 +22,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/machine"
 )
 
@@ -51,7 +52,7 @@ type Result struct {
 	Part Part   // the part examined; everything if it has no Width
 
 	// Dumps says for each database dump whether a restore test could load it.
-	Dumps machine.Findings
+	Dumps problem.List
 
 	// Rest is how long the download budget takes to recover from this run.
 	Rest time.Duration

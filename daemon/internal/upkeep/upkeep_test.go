@@ -21,6 +21,7 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/seal"
 	"coffer/test/need"
@@ -422,7 +423,7 @@ func TestRestoreTestDumpWithoutServer(t *testing.T) {
 	if err != nil || !strings.Contains(got.Text, "1 of 1 file") || len(got.Dumps) != 1 {
 		t.Fatalf("%+v, %v", got, err)
 	}
-	if f := got.Dumps[0]; f.State != "warning" || !strings.HasPrefix(f.Text, "docs was not loaded: ") {
+	if f := got.Dumps[0]; f.Severity != problem.Warning || !strings.HasPrefix(f.Text, "Docs was not loaded: ") {
 		t.Errorf("%+v", f)
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/test/testfiles"
 )
 
@@ -228,7 +229,7 @@ func TestHintsGetButtons(t *testing.T) {
 		// Words never become a button, even if a file name looks like advice.
 		{advice.Say("Print it: coffer key print"), []string{"!<button", "!<code>"}},
 	} {
-		s.service.status.Problems = []daemon.Problem{{Minor: true, Text: "The sheet is old.", Hint: c.hint}}
+		s.service.status.Problems = problem.List{{Severity: problem.Warning, Text: "The sheet is old.", Hint: c.hint}}
 		_, u := s.serveFlows(t, ordinaryUser, offers...)
 		u.get("/")
 		u.sees("The sheet is old.")
@@ -240,11 +241,11 @@ func TestHintsGetButtons(t *testing.T) {
 // The headline offers the flow that solves its problem.
 func TestHeadlineGetsButton(t *testing.T) {
 	s := emptySite(t)
-	for _, p := range []daemon.Problem{
-		{Kind: "sheet", Cause: "key", Text: "Print a new recovery sheet.", Hint: advice.Do("Print it", action.PrintSheet)},
-		{Kind: "key", Cause: "key", Text: "The key is new.", Hint: advice.Do("Print it", action.PrintSheet)},
+	for _, p := range []problem.Problem{
+		{Kind: "sheet", Text: "Print a new recovery sheet.", Hint: advice.Do("Print it", action.PrintSheet)},
+		{Kind: "key", Text: "The key is new.", Hint: advice.Do("Print it", action.PrintSheet)},
 	} {
-		s.service.status.Problems = []daemon.Problem{p}
+		s.service.status.Problems = problem.List{p}
 		s.service.status.Headline = daemon.Verdict(&s.service.status)
 		_, u := s.serveFlows(t, ordinaryUser, offers...)
 		u.get("/")
@@ -325,7 +326,7 @@ func TestFollowUps(t *testing.T) {
 
 func TestHeadlineWithColonInName(t *testing.T) {
 	s := emptySite(t)
-	s.service.status.Problems = []daemon.Problem{daemon.Problem{}.WithReason("/Tax: 2025 is not backed up", "it is locked")}
+	s.service.status.Problems = problem.List{problem.Problem{}.WithReason("/Tax: 2025 is not backed up", "it is locked")}
 	s.service.status.Headline = daemon.Verdict(&s.service.status)
 	_, u := s.serveFlows(t, ordinaryUser)
 	u.get("/")

@@ -15,17 +15,16 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
-	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/internal/udisks"
-	"coffer/machine/checkup"
 )
 
 type overviewBody struct {
 	daemon.Status
 	Alerts    []change.Alert    // they take the place of the headline
 	Deletions []change.Deletion // newest first
-	First     daemon.Problem    // the problem in the headline
-	Others    []daemon.Problem
+	First     problem.Problem   // the problem in the headline
+	Others    problem.List
 	Tomorrow  time.Duration // until tomorrow morning
 	CanEject  bool          // on other systems than Linux, people eject on their desktop
 }
@@ -48,11 +47,6 @@ func (w *Web) overview(*http.Request) (page, error) {
 		b.Others = st.Problems
 	}
 
-	// Disk risks are added only here, because as service problems they would trigger reminders.
-	for _, f := range checkup.DiskRisks(m) {
-		b.Others = append(b.Others, daemon.Problem{Minor: true, Text: human.Sentence(f.Text), Hint: f.Fix})
-	}
-
 	if b.Headline.State == "problem" {
 		b.First = st.Problems[0]
 		b.Headline.Text = cmp.Or(b.First.Summary, b.Headline.Text)
@@ -64,9 +58,9 @@ func (w *Web) overview(*http.Request) (page, error) {
 // withoutIncidents returns st without its ransomware and mass-deletion problems. The overview reads those directly from
 // the change journal, so that an alert disappears as soon as the user has dealt with it.
 func withoutIncidents(st daemon.Status) daemon.Status {
-	alerted := slices.ContainsFunc(st.Problems, func(p daemon.Problem) bool { return p.Kind == notify.Ransomware })
-	st.Problems = slices.DeleteFunc(slices.Clone(st.Problems), func(p daemon.Problem) bool {
-		return p.Kind == notify.Ransomware || p.Kind == notify.MassDeletion
+	alerted := slices.ContainsFunc(st.Problems, func(p problem.Problem) bool { return p.Kind == problem.Ransomware })
+	st.Problems = slices.DeleteFunc(slices.Clone(st.Problems), func(p problem.Problem) bool {
+		return p.Kind == problem.Ransomware || p.Kind == problem.MassDeletion
 	})
 	if alerted {
 		st.Headline = daemon.Verdict(&st)
@@ -97,7 +91,7 @@ func hasFailedBackup(t daemon.TargetStatus) bool {
 // Attention returns a link that explains what is wrong with target t. It returns "" unless t has a failed backup or a
 // major problem.
 func (o overviewBody) Attention(t daemon.TargetStatus) string {
-	concerns := func(p daemon.Problem) bool { return p.Target == t.Name && !p.Minor }
+	concerns := func(p problem.Problem) bool { return p.Target == t.Name && p.Severity == problem.Error }
 	if !hasFailedBackup(t) && !slices.ContainsFunc(o.Problems, concerns) {
 		return ""
 	}
@@ -106,12 +100,12 @@ func (o overviewBody) Attention(t daemon.TargetStatus) string {
 
 // EndpointAttention returns the link to what is wrong with the S3 endpoint.
 func (o overviewBody) EndpointAttention() string {
-	return o.problemLink(func(p daemon.Problem) bool { return p.Kind == notify.Endpoint })
+	return o.problemLink(func(p problem.Problem) bool { return p.Kind == problem.Endpoint })
 }
 
 // problemLink returns a link to the first matching problem on the overview page. If none matches, it links to the
 // activity log, which also shows failures that are too recent to be reported as problems.
-func (o overviewBody) problemLink(matches func(daemon.Problem) bool) string {
+func (o overviewBody) problemLink(matches func(problem.Problem) bool) string {
 	if len(o.Alerts) == 0 && matches(o.First) {
 		return "/#headline"
 	}

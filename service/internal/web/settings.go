@@ -18,6 +18,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/ignore"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/setup"
 )
@@ -201,7 +202,7 @@ func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
 		return &pageError{http.StatusBadRequest, "No folder is selected.", advice.Say("Go back and tick at least one.")}
 	}
 
-	var notes []machine.Finding
+	var notes problem.List
 	for _, path := range r.Form["path"] {
 		whole, err := config.Expand("/", path)
 		if err != nil {

@@ -24,6 +24,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/notify"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/history"
@@ -266,20 +267,20 @@ func state(name string, now time.Time) daemon.Status {
 		st.Headline = daemon.Headline{State: "paused", Text: "Paused until 16:00"}
 	case "access":
 		bucket.Backups[0].Failures, bucket.Saved = 3, ago(74*time.Hour)
-		p := daemon.Problem{ID: "failing:anna-backups", Target: "anna-backups", Hint: advice.Do("Enter a new one", action.EditTarget.For("anna-backups")), Cause: "access"}
+		p := problem.Problem{ID: "failing:anna-backups", Target: "anna-backups", Hint: advice.Do("Enter a new one", action.EditTarget.For("anna-backups")), Cause: "access"}
 		p = p.WithReason(`Nothing has reached "anna-backups" since Thursday 18:40`, "the access key was rejected")
-		st.Problems = []daemon.Problem{p, {Kind: "unreadable", Text: "3 files in ~ cannot be read.", Hint: advice.Do("List them", action.BackUp.For("'~'"))}}
+		st.Problems = problem.List{p, {Kind: "unreadable", Text: "3 files in ~ cannot be read.", Hint: advice.Do("List them", action.BackUp.For("'~'"))}}
 		st.Headline = daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, "."), Hint: p.Hint}
 	case "full", "missing":
-		p := daemon.Problem{Folder: "/srv/photos", Text: "/srv/photos is missing on this machine.", Cause: notify.Cause(name)}
+		p := problem.Problem{Folder: "/srv/photos", Text: "/srv/photos is missing on this machine.", Cause: problem.Cause(name)}
 		if st.Folders[1].Missing = name == "missing"; name == "full" {
 			disk.Free, p.Text = 2e6, `"Backup" is full.`
 		}
-		st.Problems, st.Headline = []daemon.Problem{p}, daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, ".")}
+		st.Problems, st.Headline = problem.List{p}, daemon.Headline{State: "problem", Text: strings.TrimSuffix(p.Text, ".")}
 	case "ransomware":
-		st.Problems = []daemon.Problem{
+		st.Problems = problem.List{
 			{Kind: "ransomware", Cause: "ransomware", Folder: "~", Text: "5,310 files in ~ look encrypted, which may be ransomware. The last backup before that is from 3 May 09:12."},
-			{Kind: "mass deletion", Minor: true, Folder: "/srv/photos", Text: "1,204 files disappeared from /srv/photos/2024 today 14:05."},
+			{Kind: "mass deletion", Severity: problem.Warning, Folder: "/srv/photos", Text: "1,204 files disappeared from /srv/photos/2024 today 14:05."},
 		}
 		st.Headline = daemon.Verdict(&st)
 	case "empty":

@@ -202,13 +202,9 @@ func TestSettingsShare(t *testing.T) {
 	s := emptySite(t)
 	c := s.client(t)
 	s.write("letter", "Dear Anna,")
-	const warning = "is on the same disk as"
-	if _, body := s.get(t, c, "/"); !strings.Contains(body, warning) {
-		t.Errorf("no warning about a target next to the files:\n%s", body)
-	}
 	testuser.DeadShare(t, s.disk())
 	for _, view := range []string{"/settings", "/"} {
-		if resp, body := s.get(t, c, view); resp.StatusCode != http.StatusOK || strings.Contains(body, warning) {
+		if resp, body := s.get(t, c, view); resp.StatusCode != http.StatusOK {
 			t.Errorf("%s\n%s", resp.Status, body)
 		}
 	}

@@ -1,0 +1,116 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"coffer/daemon"
+	"coffer/internal/advice"
+	"coffer/internal/problem"
+	"coffer/machine"
+	"coffer/machine/checkup"
+	"coffer/service"
+)
+
+// Status is the state of a machine's backups.
+type Status struct {
+	daemon.Status // of the service or, if it is not running, what it and the commands have recorded
+
+	Running bool
+	Passed  problem.List // the checks that have found nothing and are worth mentioning
+}
+
+// ReadStatus returns the state of m's backups and its list of problems. If full is set, it also examines the targets,
+// the vault and this machine; see [checkup.Diagnose].
+//
+// If the service does not respond, ReadStatus returns what has been recorded together with the error.
+func ReadStatus(ctx context.Context, m *machine.Machine, full bool) (Status, error) {
+	scope := checkup.Local
+	var diagnosis problem.List
+	var diagnosing sync.WaitGroup
+	if full {
+		scope = checkup.Remote
+		diagnosing.Go(func() { diagnosis = checkup.Diagnose(ctx, m) })
+	}
+
+	live, err := serviceStatus(ctx, m, scope)
+	s := Status{Status: live, Running: err == nil}
+	if !s.Running {
+		s.Status = recordedStatus(ctx, m)
+	}
+	if errors.Is(err, service.ErrNotRunning) {
+		err = nil
+	}
+	diagnosing.Wait()
+
+	if full && s.Running {
+		diagnosis = append(diagnosis, s.checkRounds(m)...)
+	}
+	s.add(append(diagnosis, s.DumpTests()...))
+	return s, err
+}
+
+// serviceStatus has the service repeat its checks up to the given scope, and returns its status.
+func serviceStatus(ctx context.Context, m *machine.Machine, scope checkup.Scope) (daemon.Status, error) {
+	client := service.NewClient(m.Settings.Control)
+
+	// The checks may take a while, so a service that hangs has to be recognized first.
+	asking, cancel := context.WithTimeout(ctx, ServiceTimeout)
+	defer cancel()
+	if st, err := client.Status(asking); err != nil {
+		return st, err
+	}
+	return client.Recheck(ctx, scope)
+}
+
+// recordedStatus returns the status of a machine whose service is not running.
+func recordedStatus(ctx context.Context, m *machine.Machine) daemon.Status {
+	var checks checkup.Monitor
+	checks.Refresh(ctx, m, checkup.Local)
+	return daemon.RecordedStatus(m, append(checks.Problems(m), problem.Problem{
+		Kind:    problem.Stopped,
+		Text:    "The service is not running, so new changes are not backed up.",
+		General: "the service is not running",
+		Hint:    advice.Do("Start it", service.Command("enable --now")),
+		Timing:  problem.Timing{Urgent: true},
+	}))
+}
+
+// add merges the results of further checks into s, except those that s already has.
+func (s *Status) add(results problem.List) {
+	for _, p := range results.Ranked() {
+		same := func(other problem.Problem) bool { return other.Text == p.Text }
+		switch {
+		case slices.ContainsFunc(s.Problems, same), slices.ContainsFunc(s.Passed, same):
+		case p.Severity == problem.Passed:
+			s.Passed = append(s.Passed, p)
+		default:
+			s.AddProblem(p)
+		}
+	}
+}
+
+// checkRounds reports how long it will take to verify all data at each target. The service verifies only a portion in
+// each periodic check.
+func (s *Status) checkRounds(m *machine.Machine) (all problem.List) {
+	if m.Settings.Maintenance.Check <= 0 {
+		return nil
+	}
+	for _, state := range s.Targets {
+		t, err := m.Target(state.Name)
+		if err != nil {
+			continue
+		}
+
+		var objectBytes int64
+		if endpoint := s.EndpointHealth; endpoint != nil && m.Settings.S3.Target == t.Name {
+			objectBytes = endpoint.Bytes
+		}
+		if length, planned := state.CheckRound(m.Settings.Maintenance, t.Target, objectBytes); planned {
+			all.OK(problem.TaskFailed, "the checks of %q are planned to read all its data in %s", t.Name, length)
+		}
+	}
+	return all
+}

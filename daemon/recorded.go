@@ -1,0 +1,112 @@
+package daemon
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/problem"
+	"coffer/machine"
+)
+
+// While the service is not running, commands read and update its state file through the functions in this file. If a
+// service starts meanwhile, it overwrites their changes with the results of its own backups.
+
+// RecordedStatus returns the status of a machine whose service is not running, from the results that the service and
+// the commands have recorded. The given problems are added to those that it finds. It does not contact any target.
+func RecordedStatus(m *machine.Machine, others problem.List) Status {
+	s := openState(m)
+	p := planFor(m)
+	st := Status{Host: m.Settings.Host, Folders: []FolderStatus{}, Targets: []TargetStatus{}, now: time.Now()}
+
+	targets := slices.DeleteFunc(p.targets, func(c targetPlan) bool { return c.Of != "" })
+	for _, c := range targets {
+		s.forgetReplaced(c)
+		st.Targets = append(st.Targets, recordedTarget(c, s.contents.target(c.Name), p))
+	}
+	for _, f := range p.folders {
+		var records []backupRecord
+		for _, c := range targets {
+			records = append(records, s.contents.target(c.Name).Folders[f.Name])
+		}
+		status := folderStatus(f.Folder, records)
+		status.Watch.Mode = "off"
+		status.Missing = f.OnDisk() && missing(f.Path)
+		st.Folders = append(st.Folders, status)
+	}
+
+	st.Problems = s.lasting(allProblems(&st, others), s.contents.Clock)
+	st.Headline = Verdict(&st)
+	return st
+}
+
+// recordedTarget describes the target c from its record r.
+func recordedTarget(c targetPlan, r *targetRecord, p plan) TargetStatus {
+	s := TargetStatus{
+		Name:    c.Name,
+		Kind:    c.Kind,
+		Address: config.HideOptions(c.Address),
+		Here:    true,
+		Backups: []BackupStatus{},
+		Tasks:   []TaskStatus{},
+	}
+	if _, err := disk.Find(c.Disk); c.Disk != "" && err != nil && !r.Seen.IsZero() {
+		s.Here = false
+		s.Seen = r.Seen
+	}
+
+	for _, f := range p.folders {
+		s.Backups = append(s.Backups, r.Folders[f.Name].status(f.Name))
+	}
+	for _, task := range p.tasks {
+		s.Tasks = append(s.Tasks, r.Tasks[task.Name].status(task.Name))
+	}
+	s.summarize()
+	return s
+}
+
+// Attempt is the outcome of a backup that a command has made without the service.
+type Attempt struct {
+	Target   *machine.Target
+	Folder   string
+	Began    time.Time
+	Snapshot *snapshot.Snapshot
+	Report   report.Report
+	Err      error
+}
+
+// RecordBackup adds a to the state file, so that the status and a later service know of it. An unplugged disk does not
+// count as a failure.
+func RecordBackup(a Attempt) error {
+	if errors.Is(a.Err, disk.ErrNotMounted) {
+		return nil
+	}
+
+	s := openState(a.Target.Machine)
+	s.forgetReplaced(planOf(a.Target))
+	s.change(func(c *contents) {
+		records := c.target(a.Target.Name).Folders
+		r := records[a.Folder]
+		if a.Err == nil {
+			listed := slices.Contains(a.Target.Repositories().Listed(), a.Snapshot.ID)
+			r = savedRecord(a.Began, a.Snapshot, a.Report, listed)
+		} else {
+			r.add(a.Err)
+		}
+		records[a.Folder] = r
+	})
+	return s.failed()
+}
+
+// RecordIntact is [Daemon.NoteIntact] for a machine whose service is not running.
+func RecordIntact(t *machine.Target) error {
+	s := openState(t.Machine)
+	if s.contents.target(t.Name).clearDamage(s.contents.Clock) {
+		s.save()
+	}
+	return s.failed()
+}

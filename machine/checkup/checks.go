@@ -1,0 +1,221 @@
+package checkup
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"go.uber.org/zap"
+
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/internal/problem"
+	"coffer/machine"
+	"coffer/machine/apps"
+	"coffer/machine/sheet"
+)
+
+// The kinds of problems that only this package reports.
+const (
+	KindBucket   problem.Kind = "bucket"     // a bucket's lifecycle rules waste space or endanger backups
+	KindDiffered problem.Kind = "differed"   // a file has changed but kept its size and timestamp
+	KindDisk     problem.Kind = "disk"       // a target's disk is a poor place for backups
+	KindLock     problem.Kind = "lock"       // backups are not locked against deletion
+	KindObsolete problem.Kind = "obsolete"   // a setting no longer exists
+	KindReread   problem.Kind = "reread"     // rereading all unchanged files takes too long
+	KindSecrets  problem.Kind = "secrets"    // others can access a secret file
+	KindSpace    problem.Kind = "disk space" // there is little room for coffer's state or cache
+	KindSwap     problem.Kind = "swap"       // swap may not be encrypted
+	KindTarget   problem.Kind = "target"     // a test write to a target has failed, or its clock is wrong
+)
+
+// checks lists every check of the machine. To add one, add an entry here and write its function below. The status, the
+// web UI, the notifications and the metrics then show its problems.
+var checks = []check{
+	{general: "many files look encrypted, which may be ransomware", run: local(ransomware),
+		timing: problem.Timing{Urgent: true}},
+	{general: "many files were deleted", run: local(massDeletions),
+		timing: problem.Timing{Urgent: true, Once: true}},
+	{general: "some backups are damaged", run: eachTarget(damage)},
+	{general: "someone deleted backups", run: eachTarget(DeletedBackups)},
+	{general: "a target will soon be full", run: eachTarget(machine.Forecast),
+		timing: problem.Timing{Rarely: 14 * day}},
+	{general: "a backup disk may be failing and should be replaced", run: eachTarget(degraded),
+		timing: problem.Timing{Urgent: true, Once: true}},
+	{general: "some backups have no parity", run: eachTarget(unprotected),
+		timing: problem.Timing{Once: true}},
+	{general: "the key has not been replaced everywhere", run: local(Keys),
+		timing: problem.Timing{After: keyGrace}},
+	{general: "you need a new recovery sheet", run: local(sheet.Problems)},
+	{general: "a share is not backed up", run: local(shares),
+		timing: problem.Timing{Once: true}},
+	{general: "some files are not backed up", run: local(omissions)},
+	{general: "a file changed but kept its size and timestamp", run: local(differed),
+		timing: problem.Timing{Once: true}},
+	{general: "a setting no longer exists", run: local(removedSettings),
+		timing: problem.Timing{After: day, Once: true}},
+
+	{general: "a target's disk is a poor place for backups", run: eachTarget(DiskRisk), scope: Local, every: day,
+		timing: problem.Timing{After: day, Once: true}},
+	{general: "a database is not backed up as a dump", run: undumped, scope: Local, every: day,
+		timing: problem.Timing{Rarely: 30 * day}},
+	{general: "the vault needs attention", run: local(Vote), scope: Local, every: day, input: vaultUsed},
+
+	{general: "a bucket's settings need attention", run: buckets, scope: Remote, every: day,
+		timing: problem.Timing{Rarely: 30 * day}},
+	{general: "the vault needs attention", run: worstOfVault, scope: background, every: time.Hour, input: vaultUsed},
+}
+
+// ransomware reports each open ransomware alert, which keeps the status bad until the user responds.
+func ransomware(m *machine.Machine) (found problem.List) {
+	for _, alert := range m.Alerts() {
+		n := alert.Notice()
+		found = append(found, problem.Problem{Kind: problem.Ransomware, Folder: alert.Source, Text: n.Text, Hint: n.Hint})
+	}
+	return found
+}
+
+// massDeletions warns of the mass deletions of the past week whose files are not back.
+func massDeletions(m *machine.Machine) (found problem.List) {
+	for _, event := range m.Deletions() {
+		n := event.Notice()
+		found = append(found, problem.Problem{
+			ID:       fmt.Sprintf("%s:%s%s", problem.MassDeletion, event.Before.ID, event.Path),
+			Kind:     problem.MassDeletion,
+			Severity: problem.Warning,
+			Folder:   event.Source,
+			Text:     n.Text,
+			Hint:     n.Hint,
+		})
+	}
+	return found
+}
+
+// damage reports the damage that a check or a restore has found on t, until a check no longer finds it.
+func damage(t *machine.Target) problem.List {
+	objects := 0
+	var noticed time.Time
+	for _, memory := range t.Repositories().Memories() {
+		if d := memory.Damage(); len(d.Objects) > 0 {
+			objects += len(d.Objects)
+			noticed = d.Noticed
+		}
+	}
+	if objects == 0 {
+		return nil
+	}
+
+	hint := advice.Do("Repair them", action.Repair)
+	if t.URL == "" {
+		hint = hint.Do("The disk may be failing, so replace it. Add the new one", action.AddTarget)
+	}
+	reason := fmt.Sprintf("%s could not be read %s", human.Count(objects, "object"), human.When(noticed, time.Now()))
+	p := problem.Problem{Kind: problem.Damage, Hint: hint}
+	return problem.List{p.WithReason(fmt.Sprintf("Backups on %q are damaged", t.Name), reason)}
+}
+
+// DeletedBackups reports that someone else has deleted this machine's snapshots from t.
+func DeletedBackups(t *machine.Target) (found problem.List) {
+	var ids []string
+	var noticed time.Time
+	for _, memory := range t.Repositories().Memories() {
+		if more, at := memory.Deleted(); len(more) > 0 {
+			ids = append(ids, more...)
+			noticed = at
+		}
+	}
+	if len(ids) == 0 {
+		return nil
+	}
+
+	err := fmt.Errorf("someone deleted %s of this machine from %q (noticed %s)",
+		human.Count(len(ids), "backup"), t.Name, human.When(noticed, time.Now()))
+	found.Fail(problem.BackupsDeleted, err, advice.Do("If you did not", action.Unforget).Do("Then", action.ReplaceKey).
+		Do("If you did", action.AcceptDeletion))
+	return found
+}
+
+// degraded warns if parity has recently repaired damage on t.
+func degraded(t *machine.Target) problem.List {
+	if !t.Parity().RepairedRecently() {
+		return nil
+	}
+	return problem.List{t.Parity().Degraded()}
+}
+
+// unprotected warns of data on t for which parity could not be written.
+func unprotected(t *machine.Target) (found problem.List) {
+	if n := t.State().Unprotected; n > 0 {
+		hint := advice.Do("If the disk is full, make room on it. Then add the protection", action.Check)
+		found.Warn(problem.Unprotected, hint, "%s on %q is not yet protected against bad sectors", human.Size(n), t.Name)
+	}
+	return found
+}
+
+func shares(m *machine.Machine) problem.List { return machine.SharesLeftOut(m.Settings.Folders) }
+
+func omissions(m *machine.Machine) problem.List { return Omissions(m, m.Settings.Folders) }
+
+// Omissions reports each piece of data that appears to be in one of the folders but is not backed up, such as the
+// destination of a symlink. The status stays bad until the user has decided what to do. See [machine.Omission].
+func Omissions(m *machine.Machine, folders []config.Folder) (found problem.List) {
+	for _, f := range folders {
+		for _, o := range m.Omissions(f) {
+			summary, reason, choices := o.Explain()
+			found = append(found, problem.Problem{
+				ID:     fmt.Sprintf("%s:%.4x", problem.LeftOut, sha256.Sum256([]byte(o.Path))),
+				Kind:   problem.LeftOut,
+				Folder: f.Name,
+				Hint:   choices,
+			}.WithReason(summary, reason))
+		}
+	}
+	return found
+}
+
+// removedSettings warns of settings that an earlier version had, and that no longer have an effect.
+func removedSettings(m *machine.Machine) (found problem.List) {
+	for _, name := range m.Settings.Removed {
+		fix := "Delete the line"
+		if renamed := config.NewName(name); renamed != "" {
+			fix = "Rename it to " + renamed
+		}
+		found.Warn(KindObsolete, advice.Do(fix, action.EditSettings), "the setting %s no longer exists and is ignored", name)
+	}
+	return found
+}
+
+// undumped warns of each running database server whose files are backed up without a dump. See [apps.Undumped].
+func undumped(ctx context.Context, m *machine.Machine) (found problem.List) {
+	for _, s := range apps.Undumped(ctx, m.Settings) {
+		found.Warn(problem.Database, advice.Do("Save a dump", action.AddFolder.For(s.Dir).KeepSudo()),
+			"%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name)
+	}
+	return found
+}
+
+// buckets checks the lifecycle rules of each target that is a bucket.
+func buckets(ctx context.Context, m *machine.Machine) problem.List {
+	return eachTarget(func(t *machine.Target) problem.List { return Bucket(ctx, t) })(ctx, m)
+}
+
+// vaultPatience is how long a vault server may be unreachable before that is a problem, because a laptop is often
+// offline.
+const vaultPatience = day
+
+// worstOfVault checks the vault, and returns only its worst problem, since one cause often leads to several.
+func worstOfVault(ctx context.Context, m *machine.Machine) problem.List {
+	_, found := Vault(ctx, m, vaultPatience)
+	if err := sheet.NoteAnswers(m); err != nil {
+		m.Log.Warn("cannot monitor the addresses on the card", zap.Error(err))
+	}
+
+	found.Sort()
+	if len(found) == 0 || found[0].Severity > problem.Warning {
+		return nil
+	}
+	return found[:1]
+}

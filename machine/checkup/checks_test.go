@@ -1,0 +1,321 @@
+package checkup
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/maintenance"
+	"coffer/internal/problem"
+	"coffer/machine"
+	"coffer/machine/history"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
+)
+
+// home is a machine that backs up the folder "home" to the targets "disk" and "nas".
+type home struct {
+	*machine.Machine
+	t      *testing.T
+	dir    string
+	checks Monitor
+}
+
+func newHome(t *testing.T) *home {
+	m, dir := machineWithNAS(t)
+	h := &home{Machine: m, t: t, dir: dir}
+	h.backUp()
+	return h
+}
+
+func (h *home) disk() *machine.Target { return h.Targets()[0] }
+
+func (h *home) path(name string) string { return filepath.Join(h.dir, name) }
+
+func (h *home) backUp() {
+	h.t.Helper()
+	f := h.Settings.Folders[0]
+	_, _, err := h.disk().Backup(h.t.Context(), f, h.BackupOptions(f))
+	testfiles.Must(h.t, err)
+}
+
+// edit changes the settings file and opens the machine again, like a new command.
+func (h *home) edit(change func(text string) string) {
+	h.t.Helper()
+	text, err := os.ReadFile(h.File)
+	testfiles.Must(h.t, err)
+	testfiles.Must(h.t, os.WriteFile(h.File, []byte(change(string(text))), 0o600))
+	h.reopen()
+}
+
+func (h *home) reopen() {
+	h.t.Helper()
+	var err error
+	h.Machine, err = machine.Open(h.File, machine.Options{})
+	testfiles.Must(h.t, err)
+}
+
+func (h *home) repo() *backup.Repo {
+	h.t.Helper()
+	repo, err := h.disk().Repositories().Active(h.t.Context())
+	testfiles.Must(h.t, err)
+	return repo
+}
+
+func (h *home) update(change func(*machine.State)) { testfiles.Must(h.t, h.disk().Update(change)) }
+
+// restore restores the folder from the backup with the given ID, or from the newest one.
+func (h *home) restore(id string, o history.RestoreOptions) history.Restored {
+	h.t.Helper()
+	all, err := history.Open(h.t.Context(), h.Machine, history.From{Until: id})
+	testfiles.Must(h.t, err)
+	o.Path = h.path("home")
+	restored, err := all.Restore(h.t.Context(), o)
+	testfiles.Must(h.t, err)
+	return restored
+}
+
+// writeAlbum writes 60 files, each with the content that the callback returns for its number.
+func (h *home) writeAlbum(content func(i int) string) {
+	for i := range 60 {
+		testfiles.Write(h.t, h.dir, fmt.Sprintf("home/album/%d.txt", i), content(i))
+	}
+}
+
+func (h *home) saveAlbum() {
+	h.writeAlbum(func(i int) string { return strings.Repeat(fmt.Sprintln("Dear diary, page", i), 20) })
+	h.backUp()
+}
+
+func (h *home) deleteAlbum() {
+	h.saveAlbum()
+	testfiles.Must(h.t, os.Rename(h.path("home/album"), h.path("trash")))
+	h.backUp()
+}
+
+// damagePhoto saves a photo, and then destroys a part of it on the disk beyond what parity can repair.
+func (h *home) damagePhoto() {
+	testfiles.Write(h.t, h.dir, "home/photo", noise(1, 300_000))
+	h.backUp()
+	testuser.Shell(h.t, h.path("disk"), `rm -r repo/*/parity
+		dd if=/dev/zero of="$(ls -S repo/*/packs/*/* | head -1)" bs=100 seek=1500 count=1 conv=notrunc status=none`)
+	h.reopen()
+}
+
+func (h *home) check(o maintenance.CheckOptions) {
+	h.t.Helper()
+	_, err := h.repo().Check(h.t.Context(), o)
+	testfiles.Must(h.t, err)
+}
+
+func (h *home) repair() {
+	h.t.Helper()
+	_, err := h.repo().Repair(h.t.Context(), maintenance.RepairOptions{})
+	testfiles.Must(h.t, err)
+	h.check(maintenance.CheckOptions{})
+}
+
+func noise(seed byte, size int) string {
+	data := make([]byte, size)
+	rand.NewChaCha8([32]byte{seed}).Read(data)
+	data[0] = 0xfe // no file format starts like this
+	return string(data)
+}
+
+// find returns the problem of the given kind, or nil.
+func (h *home) find(kind problem.Kind) *problem.Problem {
+	h.checks.Refresh(h.t.Context(), h.Machine, Local)
+	for _, p := range h.checks.Problems(h.Machine) {
+		if p.Kind == kind {
+			return &p
+		}
+	}
+	return nil
+}
+
+// Each problem appears with its cause, and disappears once it is solved. The checks that need servers or mounts have
+// tests of their own.
+func TestProblemsComeAndGo(t *testing.T) {
+	const oldSetting = "maintenance.rehearse = \"1d\"\n"
+	for name, c := range map[string]struct {
+		kind         problem.Kind
+		severity     problem.Severity
+		cause, solve func(h *home)
+	}{
+		"ransomware": {problem.Ransomware, problem.Error,
+			func(h *home) {
+				h.saveAlbum()
+				h.writeAlbum(func(i int) string { return noise(byte(i), 400) })
+				h.backUp()
+			},
+			func(h *home) { h.restore(h.Alerts()[0].Before.ID, history.RestoreOptions{Exact: true}) },
+		},
+		"deleted files are restored": {problem.MassDeletion, problem.Warning,
+			(*home).deleteAlbum,
+			func(h *home) { h.restore(h.Deletions()[0].Before.ID, history.RestoreOptions{Missing: true}) },
+		},
+		"deleted files come back from the trash": {problem.MassDeletion, problem.Warning,
+			(*home).deleteAlbum,
+			func(h *home) {
+				testfiles.Must(h.t, os.Rename(h.path("trash"), h.path("home/album")))
+				h.backUp()
+			},
+		},
+		"a check finds damage": {problem.Damage, problem.Error,
+			func(h *home) {
+				h.damagePhoto()
+				h.check(maintenance.CheckOptions{ReadData: true})
+
+				// A check that would not read this pack by itself must not end the problem.
+				h.reopen()
+				h.check(maintenance.CheckOptions{})
+			},
+			func(h *home) {
+				h.backUp()
+				h.repair()
+			},
+		},
+		"a restore meets damage": {problem.Damage, problem.Error,
+			func(h *home) {
+				h.damagePhoto()
+				h.restore("", history.RestoreOptions{To: h.path("out")})
+			},
+			func(h *home) {
+				h.backUp()
+				h.repair()
+			},
+		},
+		"backups disappear": {problem.BackupsDeleted, problem.Error,
+			func(h *home) {
+				testuser.Shell(h.t, h.path("disk"), "rm -r repo/*/snapshots/* repo/*/parity")
+				h.backUp()
+			},
+			func(h *home) { h.repo().Accept() },
+		},
+		"filling up": {problem.FillingUp, problem.Warning,
+			func(h *home) {
+				h.update(func(s *machine.State) { s.Trend = machine.Trend{Used: 1 << 30, Last: machine.Sample{Free: 1 << 20}} })
+			},
+			(*home).backUp,
+		},
+		"bad sectors": {problem.Degraded, problem.Warning,
+			func(h *home) { h.update(func(s *machine.State) { s.Repaired = time.Now().Unix() }) },
+			func(h *home) { h.update(func(s *machine.State) { s.Repaired -= int64(31 * day / time.Second) }) },
+		},
+		"no parity": {problem.Unprotected, problem.Warning,
+			func(h *home) { h.update(func(s *machine.State) { s.Unprotected = 1000 }) },
+			func(h *home) {
+				repos, err := h.disk().Repositories().Writable(h.t.Context())
+				testfiles.Must(h.t, err)
+				h.disk().Parity().Complete(h.t.Context(), repos, time.Minute)
+			},
+		},
+		"a link leads out of the folder": {problem.LeftOut, problem.Error,
+			func(h *home) {
+				testfiles.Write(h.t, h.dir, "elsewhere/thesis", "Chapter 1")
+				testfiles.Must(h.t, os.Symlink(h.path("elsewhere"), h.path("home/Documents")))
+				h.backUp()
+			},
+			func(h *home) {
+				_, err := h.AcceptOmissions(h.path("home/Documents"), false)
+				testfiles.Must(h.t, err)
+				h.reopen()
+			},
+		},
+		"obsolete setting": {KindObsolete, problem.Warning,
+			func(h *home) { h.edit(func(text string) string { return oldSetting + text }) },
+			func(h *home) { h.edit(func(text string) string { return strings.TrimPrefix(text, oldSetting) }) },
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHome(t)
+			if p := h.find(c.kind); p != nil {
+				t.Fatalf("at the start: %+v", p)
+			}
+
+			// A new process must know what an earlier one has found.
+			c.cause(h)
+			h.reopen()
+			if p := h.find(c.kind); p == nil || p.Severity != c.severity || p.General == "" || len(p.Hint) == 0 {
+				t.Fatalf("got %+v, want a problem of severity %v with advice", p, c.severity)
+			}
+
+			c.solve(h)
+			if p := h.find(c.kind); p != nil {
+				t.Errorf("after it was solved: %+v", p)
+			}
+		})
+	}
+}
+
+func TestBackupSavesDamagedFilesAgain(t *testing.T) {
+	h := newHome(t)
+	h.damagePhoto()
+	if restored := h.restore("", history.RestoreOptions{To: h.path("before")}); len(restored.Failed) == 0 {
+		t.Fatal("the photo is not damaged")
+	}
+
+	h.reopen()
+	h.backUp()
+	h.reopen()
+	h.restore("", history.RestoreOptions{To: h.path("after")})
+	if got, err := os.ReadFile(h.path("after/home/photo")); err != nil || string(got) != noise(1, 300_000) {
+		t.Errorf("the photo is not back: %v", err)
+	}
+	if h.find(problem.Damage) == nil {
+		t.Error("the damaged pack is still on the disk, but it is no longer reported")
+	}
+}
+
+// The snapshot stays pinned, because the restore may be undone.
+func TestRestoredDeletionKeepsItsPin(t *testing.T) {
+	h := newHome(t)
+	h.deleteAlbum()
+	h.restore(h.Deletions()[0].Before.ID, history.RestoreOptions{Missing: true})
+	if len(h.Pins(t.Context())) == 0 {
+		t.Error("the snapshot with the deleted files may expire")
+	}
+}
+
+func TestSlowChecksRunWhenDue(t *testing.T) {
+	h := newHome(t)
+	synctest.Test(t, func(t *testing.T) {
+		var found problem.List
+		runs := 0
+		run := func(*machine.Machine) problem.List {
+			runs++
+			return found
+		}
+		defer func(original []check) { checks = original }(checks)
+		checks = []check{{run: local(run), scope: Remote, every: day}}
+
+		// after waits, runs the checks that are due, and compares the numbers of runs and problems.
+		after := func(wait time.Duration, wantRuns, wantProblems int) {
+			t.Helper()
+			time.Sleep(wait)
+			h.checks.RunDue(t.Context(), h.Machine)
+			if got := h.checks.Problems(h.Machine); runs != wantRuns || len(got) != wantProblems {
+				t.Errorf("%d runs have found %+v, want %d runs and %d problems", runs, got, wantRuns, wantProblems)
+			}
+		}
+
+		found = problem.List{{Target: "disk"}}
+		after(0, 1, 1)
+		after(time.Hour, 1, 1)
+
+		// An outage must not hide what is known about the target.
+		found = problem.List{{Target: "disk", Timing: problem.Timing{Transient: true}}}
+		after(day, 2, 2)
+		after(day, 3, 2)
+
+		found = nil
+		h.reopen()
+		after(0, 4, 0)
+	})
+}

@@ -1,0 +1,84 @@
+package checkup
+
+import (
+	"fmt"
+	"time"
+
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/human"
+	"coffer/internal/problem"
+	"coffer/keyring"
+	"coffer/machine"
+	"coffer/seal"
+)
+
+// keyGrace is how long the replacement of a key may take before the user is notified.
+const keyGrace = 3 * day
+
+// Keys returns warnings about the backup key. They cover an unfinished key rotation, a key that was never printed, and
+// reminders about the recovery sheets for the owner's heirs. It does not contact any target.
+func Keys(m *machine.Machine) (found problem.List) {
+	ring := m.Ring.State()
+	if len(ring.Next) > 0 {
+		found = append(found, keyWarning("next key",
+			"The new key is not in use yet, so the old one still opens new backups.",
+			advice.Do("To finish", action.EnterNewKey).Do("To keep the old key", action.ReplaceKey)))
+	}
+
+	if ring.Profile.Has(keyring.MethodPassword) && !ring.Profile.Has(keyring.MethodPaper) {
+		p := keyWarning("no paper key",
+			"Only a password opens your backups, and malware on this machine could change it.",
+			advice.Do("Print the key", action.PrintSheet))
+		p.General = "your key is not on paper"
+		p.Timing = problem.Timing{After: keyGrace, Rarely: 90 * day}
+		found = append(found, p)
+	}
+
+	if n := ring.Newer; ring.Outdated() {
+		p := keyWarning("newer key",
+			fmt.Sprintf("Your backups got a new key %s, from %q.", human.When(n.Since, time.Now()), n.Host),
+			advice.Do("Enter it here, too", action.EnterNewKey).
+				Do("If you did not replace it, someone else has your key", action.ReplaceKey))
+		p.Urgent = true // an attacker may have replaced it
+		found = append(found, p)
+	}
+
+	for _, t := range m.Targets() {
+		if !t.BackupKeys().UsesNewest() {
+			found = append(found, oldKeyWarning(t))
+		}
+	}
+
+	if t, err := m.EndpointTarget(); err == nil && m.Settings.S3.Listen != "" && t.BackupKeys().EndpointUsesOld() {
+		found = append(found, keyWarning("endpoint key",
+			"The S3 endpoint still has the old key, which also opens its new objects.",
+			advice.Do("Encrypt its objects with the new key", action.MoveObjects)))
+	}
+	return append(found, m.HeirsReminders(time.Now())...)
+}
+
+// oldKeyWarning explains why t does not use the newest key yet.
+func oldKeyWarning(t *machine.Target) problem.Problem {
+	hint := advice.Do("It gets the new key with its next complete backup. If none is running", action.BackUp)
+	if t.Unplugged() {
+		hint = advice.Sayf(`Plug it in and leave it there until %s says "safe to remove".`, action.ShowStatus)
+	}
+
+	text := "%q still has the old key, which also opens its new backups."
+	switch state := t.State(); {
+	case state.NoRoom:
+		text = "%q has no room for backups with the new key, so it keeps the old one."
+		hint = advice.Say("Use a larger disk. Or, when another target is complete, erase this one and add it again.")
+	case state.Using == seal.ID{}:
+		text = "%q may still have the old key, because this machine has not backed up there yet."
+	}
+
+	p := keyWarning("old key", fmt.Sprintf(text, t.Name), hint)
+	p.Target = t.Name
+	return p
+}
+
+func keyWarning(id, text string, hint advice.Hint) problem.Problem {
+	return problem.Problem{ID: id, Kind: problem.Key, Severity: problem.Warning, Text: text, Hint: hint}
+}

@@ -1,0 +1,159 @@
+package checkup
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"coffer/internal/problem"
+	"coffer/machine"
+)
+
+// Scope says how far a check has to look, and therefore how often it can run.
+type Scope int
+
+// The scopes, from the cheapest to the most expensive.
+const (
+	instant    Scope = iota // reads only coffer's state, so it runs whenever the problems are listed
+	Local                   // asks the system or other programs on this machine
+	Remote                  // contacts the targets
+	background              // does work of its own, such as renewing the password, so only the service runs it
+)
+
+// check is an entry of [checks].
+type check struct {
+	run runner
+
+	// general and timing are the defaults for the fields of the same names in the problems that run returns.
+	general string
+	timing  problem.Timing
+
+	// Unless the scope is instant, the service repeats the check at the interval every, and whenever the comparable
+	// result of input changes. Without an input function, it does so when the settings are reloaded.
+	scope Scope
+	every time.Duration
+	input func(*machine.Machine) any
+}
+
+type runner func(context.Context, *machine.Machine) problem.List
+
+// local adapts a check that cannot block.
+func local(run func(*machine.Machine) problem.List) runner {
+	return func(_ context.Context, m *machine.Machine) problem.List { return run(m) }
+}
+
+// eachTarget adapts a check of one target.
+func eachTarget(run func(*machine.Target) problem.List) runner {
+	return func(_ context.Context, m *machine.Machine) (found problem.List) {
+		for _, t := range m.Targets() {
+			for _, p := range run(t) {
+				p.Target = t.Name
+				found = append(found, p)
+			}
+		}
+		return found
+	}
+}
+
+// problems runs c and completes its problems with the defaults.
+func (c *check) problems(ctx context.Context, m *machine.Machine) problem.List {
+	found, _ := c.run(ctx, m).Split()
+	for i, p := range found {
+		found[i].General = cmp.Or(p.General, c.general)
+		found[i].Timing = cmp.Or(p.Timing, c.timing)
+	}
+	return found
+}
+
+func (c *check) inputOf(m *machine.Machine) any {
+	if c.input == nil {
+		return m
+	}
+	return c.input(m)
+}
+
+// Monitor runs the checks of a machine, and remembers the results of those that are too slow to run every time. The
+// zero value is ready for use, and it is safe for concurrent use.
+type Monitor struct {
+	mu      sync.Mutex
+	results map[*check]result
+}
+
+// result is the outcome of a check's latest run.
+type result struct {
+	found problem.List
+	began time.Time
+	input any
+}
+
+// Problems returns the machine's problems without blocking. Slow checks contribute the results of their latest run.
+func (x *Monitor) Problems(m *machine.Machine) (all problem.List) {
+	for i := range checks {
+		if c := &checks[i]; c.scope == instant {
+			all = append(all, c.problems(context.Background(), m)...)
+		} else {
+			all = append(all, x.result(c).found...)
+		}
+	}
+	return all
+}
+
+// Refresh repeats the slow checks up to the given scope.
+func (x *Monitor) Refresh(ctx context.Context, m *machine.Machine, limit Scope) {
+	for i := range checks {
+		if c := &checks[i]; c.scope != instant && c.scope <= limit {
+			x.run(ctx, c, m)
+		}
+	}
+}
+
+// RunDue repeats the slow checks whose interval has passed or whose input has changed. The service calls it once a
+// minute.
+func (x *Monitor) RunDue(ctx context.Context, m *machine.Machine) {
+	for i := range checks {
+		c := &checks[i]
+		last := x.result(c)
+
+		// This uses the wall clock, because the monotonic one stops while the machine sleeps.
+		expired := time.Now().Round(0).Sub(last.began).Abs() >= c.every
+		if c.scope != instant && (expired || last.input != c.inputOf(m)) {
+			x.run(ctx, c, m)
+		}
+	}
+}
+
+func (x *Monitor) result(c *check) result {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return x.results[c]
+}
+
+// run runs c and stores its result, unless it was interrupted.
+func (x *Monitor) run(ctx context.Context, c *check, m *machine.Machine) {
+	began := time.Now()
+	found := c.problems(ctx, m)
+	if ctx.Err() != nil {
+		return
+	}
+
+	// The input is read afterwards, because the check itself may have changed it.
+	input := c.inputOf(m)
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+
+	// A target that could not be examined keeps the problems that it had.
+	for _, earlier := range x.results[c].found {
+		unexamined := func(p problem.Problem) bool { return p.Transient && p.Target == earlier.Target }
+		if !earlier.Transient && slices.ContainsFunc(found, unexamined) {
+			found = append(found, earlier)
+		}
+	}
+
+	if x.results == nil {
+		x.results = make(map[*check]result)
+	}
+	x.results[c] = result{found: found, began: began.Round(0), input: input}
+}
