@@ -117,6 +117,11 @@ linters:
           list-mode: lax
           deny: *layers
           allow: [coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/service, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
+        web: # only cmd may import it
+          files: ["${base-path}/web/**", "!$test"]
+          list-mode: lax
+          deny: *layers
+          allow: [coffer/app$, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/service, coffer/upstream]
         cmd-coffer-restore:
           files: ["${base-path}/cmd/coffer-restore/**", "!$test"]
           list-mode: lax
@@ -131,11 +136,11 @@ linters:
           files: ["${base-path}/cmd/coffer/**", "!$test"]
           list-mode: lax
           deny: *layers
-          allow: [coffer/app$, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/service, coffer/upstream, coffer/vault/client, coffer/vault/protocol]
+          allow: [coffer/app$, coffer/backup, coffer/daemon, coffer/internal, coffer/keyring, coffer/machine, coffer/seal, coffer/service, coffer/upstream, coffer/vault/client, coffer/vault/protocol, coffer/web]
         unlisted: # a new directory needs a rule of its own
           files:
             - "!$test"
-            - "!${base-path}/{app,appbackup,backup,daemon,hsm,internal,keyring,machine,ppss,proxy,raftstore,seal,service,upstream,vault}/**"
+            - "!${base-path}/{app,appbackup,backup,daemon,hsm,internal,keyring,machine,ppss,proxy,raftstore,seal,service,upstream,vault,web}/**"
             - "!${base-path}/cmd/{coffer,coffer-restore,coffer-vault}/**"
           list-mode: lax
           deny: *layers
@@ -234,7 +239,7 @@ linters:
           files: ["!$test", "!${base-path}/machine/sheet/*.go"]
           deny: [{pkg: codeberg.org/go-pdf/fpdf}, {pkg: rsc.io/qr}]
         imagemeta:
-          files: ["!$test", "!${base-path}/service/internal/web/*.go"]
+          files: ["!$test", "!${base-path}/web/*.go"]
           deny: [{pkg: github.com/bep/imagemeta}]
         systemd:
           files: ["!$test", "!${base-path}/internal/telemetry/*.go"]

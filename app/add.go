@@ -2,6 +2,7 @@ package app
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -20,6 +21,10 @@ import (
 	"coffer/machine/setup"
 )
 
+// ErrAlreadyAdded means that [App.AddFolder] had nothing to add.
+var ErrAlreadyAdded = errors.New("already backed up")
+
+// AddOptions holds the options of [App.AddFolder]. The zero value adds a folder with the default settings.
 type AddOptions struct {
 	As     string
 	Folder config.Folder
@@ -66,7 +71,7 @@ func (a *App) AddFolder(ctx context.Context, m *machine.Machine, args []string, 
 	case len(missing) == 0 && len(gaps) > 0:
 		return a.conclude("", withDefaults.Name+" is already backed up, but:", gaps)
 	case len(missing) == 0:
-		return errhint.Do(Usagef("%s is already backed up", folder.Path), "", action.ShowStatus)
+		return errhint.Do(Usagef("%s is %w", folder.Path, ErrAlreadyAdded), "", action.ShowStatus)
 	}
 
 	// Test the command first, to keep a failing one out of the configuration.
@@ -172,7 +177,7 @@ func (a *App) RemoveFolder(ctx context.Context, m *machine.Machine, path string)
 	if err := a.ReloadService(ctx, m.Settings); err != nil {
 		return err
 	}
-	a.Done("%s is no longer backed up. Its backups are kept.", f.Name)
+	a.tell(ask.Success, f.Name+" is no longer backed up. Its backups are kept.", nil)
 
 	// The status covers only the folders in the settings, so this is the last chance to mention an alert.
 	for _, alert := range alerts {

@@ -95,11 +95,11 @@ func resultFor(err error) error {
 	if len(gaps) > 0 && len(failures) == 0 {
 		return ask.ErrGaps
 	}
-	return withRemedy(errors.Join(failures...))
+	return WithRemedy(errors.Join(failures...))
 }
 
-// withRemedy attaches to err the same advice that the CLI would print below it. err may be nil.
-func withRemedy(err error) error {
+// WithRemedy attaches to err the same advice that the CLI would print below it. err may be nil.
+func WithRemedy(err error) error {
 	if _, remedy := Explain(err); err != nil && len(remedy) > 0 {
 		return errhint.Advise(err, remedy)
 	}
@@ -111,6 +111,6 @@ type explainingFrontend struct{ ask.Frontend }
 
 // Ask implements [ask.Frontend].
 func (f explainingFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, error) {
-	s.Mistake = withRemedy(s.Mistake)
+	s.Mistake = WithRemedy(s.Mistake)
 	return f.Frontend.Ask(ctx, s)
 }

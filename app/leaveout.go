@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"coffer/internal/action"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/machine"
@@ -25,6 +26,6 @@ func (a *App) LeaveOut(ctx context.Context, m *machine.Machine, path string, clo
 	if err := a.ReloadService(ctx, m.Settings); err != nil {
 		return nil, err
 	}
-	a.Done("The warning about %s is dismissed. These files stay out of the backups.", name)
+	a.tell(ask.Success, "The warning about "+name+" is dismissed. These files stay out of the backups.", nil)
 	return &Dismissed{Folders: folders}, nil
 }

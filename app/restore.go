@@ -19,6 +19,7 @@ import (
 	"coffer/internal/human"
 	"coffer/machine"
 	"coffer/machine/history"
+	"coffer/upstream"
 )
 
 // RestoreResult is the output of "restore --json".
@@ -40,22 +41,56 @@ type RestoreRequest struct {
 	Options history.RestoreOptions
 }
 
-// Restore restores the requested paths as a single undoable operation and reports the result for each. It stops at
-// the first error, but continues if a path is merely restored incompletely.
+// Restore restores the requested paths as a single undoable operation; see [App.RestoreItems].
 func (a *App) Restore(ctx context.Context, m *machine.Machine, q RestoreRequest) (*RestoreResult, error) {
-	finish := history.TrackUndo(m)
-	defer func() {
-		if err := finish(); err != nil {
-			a.warn("%s would reverse an earlier restore instead of this one: %v", action.UndoRestore, err)
-		}
-	}()
-
+	defer a.trackUndo(m)()
 	h, paths, err := a.ListPaths(ctx, m, q)
 	if err != nil {
 		return nil, err
 	}
 
-	o := q.Options
+	var items []RestoreItem
+	for _, path := range paths {
+		items = append(items, RestoreItem{Path: path, At: q.Options.At})
+	}
+	return a.restoreItems(ctx, h, items, q.Options)
+}
+
+// RestoreItem is a file or folder to restore.
+type RestoreItem struct {
+	Path string    // absolute
+	At   time.Time // see [history.RestoreOptions.At]
+}
+
+// RestoreItems restores the items from h as a single undoable operation, and reports the result for each. The Path, At,
+// Command, More and Progress of o are ignored.
+//
+// If an item fails, the others are still restored unless a target has become unreachable, and the result then
+// accompanies the error.
+func (a *App) RestoreItems(
+	ctx context.Context, h *history.History, items []RestoreItem, o history.RestoreOptions,
+) (*RestoreResult, error) {
+	defer a.trackUndo(h.Machine)()
+	return a.restoreItems(ctx, h, items, o)
+}
+
+// trackUndo returns a function to call after a restore, so that a later undo cannot mistake an earlier restore for it.
+func (a *App) trackUndo(m *machine.Machine) func() {
+	finish := history.TrackUndo(m)
+	return func() {
+		if err := finish(); err != nil {
+			a.warn("%s would reverse an earlier restore instead of this one: %v", action.UndoRestore, err)
+		}
+	}
+}
+
+func (a *App) restoreItems(
+	ctx context.Context, h *history.History, items []RestoreItem, o history.RestoreOptions,
+) (*RestoreResult, error) {
+	var paths []string
+	for _, item := range items {
+		paths = append(paths, item.Path)
+	}
 	o.To = Absolute(o.To)
 
 	// Undo reverses all restores with the same Command. No path contains a zero byte.
@@ -70,30 +105,41 @@ func (a *App) Restore(ctx context.Context, m *machine.Machine, q RestoreRequest)
 
 	var all []history.Restored
 	var gaps []report.Gap
-	for i, path := range paths {
-		o.Path = path
-		o.More = i < len(paths)-1
+	var failures []error
+	for i, item := range items {
+		o.Path = item.Path
+		o.At = item.At
+		o.More = i < len(items)-1
 
 		// Show the note even after an error, because the backups may contain only the dump.
 		if o.To == "" {
-			defer a.noteHowToLoadDumps(ctx, m, h, path, o.At)
+			defer a.noteHowToLoadDumps(ctx, h.Machine, h, o.Path, o.At)
 		}
 
 		r, err := a.restorePath(ctx, h, o)
-		if err != nil {
-			return nil, err
+		if err == nil {
+			a.reportRestored(h, o, r)
+			gaps = append(gaps, r.Gaps...)
+		} else {
+			failures = append(failures, err)
 		}
-		a.reportRestored(h, o, r)
-		all = append(all, r)
-		gaps = append(gaps, r.Gaps...)
+		if wrote := r.Files > r.Same || r.KeptIn != ""; err == nil || wrote {
+			all = append(all, r)
+		}
+		if ctx.Err() != nil || errors.Is(err, upstream.ErrUnavailable) {
+			break
+		}
 	}
 
-	result := &RestoreResult{Outcome: OutcomeOf(gaps), Restored: all}
+	// Each path has reported its gaps. Damage in any of them decides the cause.
 	if len(gaps) > 0 {
-		// Each path has reported its gaps. Damage in any of them decides the cause.
-		return result, &gapsError{gaps}
+		failures = append(failures, &gapsError{gaps})
 	}
-	return result, nil
+	err := errors.Join(failures...)
+	if len(all) == 0 {
+		return nil, err
+	}
+	return &RestoreResult{Outcome: outcomeAfter(err), Restored: all}, err
 }
 
 // SelectPrevious returns a copy of q that restores the previous version of the requested file; see
@@ -296,7 +342,7 @@ func isBackedUp(u *config.User, path string) bool {
 func (a *App) reportLimits(r history.Restored) {
 	a.tellNotices(r.Notes)
 	if r.NoUndo != "" {
-		a.warn("%s will not work for this restore: %s", action.UndoRestore, r.NoUndo)
+		a.warn("This restore cannot be undone: %s", r.NoUndo)
 	}
 	list(a, r.InUse, func(u history.InUse) {
 		a.warn("%s still uses %s. Close it now, because it is using the replaced file.", u.Program, u.File)

@@ -28,30 +28,68 @@ type Skipped struct {
 func (a *App) Skip(
 	ctx context.Context, m *machine.Machine, patterns []string, path string, undo bool,
 ) ([]Skipped, error) {
+	folders, err := a.ChangeSkipped(ctx, m, patterns, path, undo)
+	if err != nil {
+		return nil, err
+	}
+	return a.showSkipped(ctx, m, folders)
+}
+
+// ChangeSkipped is like [App.Skip], but returns the folders with their new patterns instead of scanning them.
+func (a *App) ChangeSkipped(
+	ctx context.Context, m *machine.Machine, patterns []string, path string, undo bool,
+) ([]config.Folder, error) {
 	folders, err := chosenFolders(m.Settings, nil)
 	folders = slices.DeleteFunc(slices.Clone(folders), func(f config.Folder) bool { return !f.OnDisk() })
 	if path != "" {
 		folders = make([]config.Folder, 1)
 		folders[0], err = folderAt(m.Settings, path)
 	}
-	if err != nil {
+	if err != nil || len(patterns) == 0 {
+		return folders, err
+	}
+
+	if err := a.editPatterns(folders, patterns, undo); err != nil {
 		return nil, err
 	}
-
-	if len(patterns) > 0 {
-		if err := a.changeSkipped(folders, patterns, undo); err != nil {
-			return nil, err
-		}
-		if err := a.ReloadService(ctx, m.Settings); err != nil {
-			return nil, err
-		}
-	}
-	return a.showSkipped(ctx, m, folders)
+	return folders, a.ReloadService(ctx, m.Settings)
 }
 
-// changeSkipped adds exclude patterns to the given folders, or removes them if undo is set. It updates both the
+// ReplaceSkipped replaces all exclude patterns of the folder at path. It refuses a pattern that would have no effect.
+func (a *App) ReplaceSkipped(ctx context.Context, m *machine.Machine, patterns []string, path string) error {
+	folder, err := folderAt(m.Settings, path)
+	if err != nil {
+		return err
+	}
+	if useless := ignore.Check(folder.Path, patterns); len(useless) > 0 {
+		return noEffect(useless[0])
+	}
+
+	err = config.Edit(a.ConfigFile, func(u *config.User) {
+		for i, f := range u.Folders {
+			if f.Name == folder.Name {
+				u.Folders[i].Exclude = patterns
+			}
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return a.ReloadService(ctx, m.Settings)
+}
+
+// noEffect returns the error for a pattern that would exclude nothing.
+func noEffect(p ignore.IneffectivePattern) error {
+	err := Usagef(`"%s" would have no effect: %s`, p.Pattern, p.Why)
+	if p.Instead != "" {
+		return errhint.With(err, "use "+p.Instead)
+	}
+	return err
+}
+
+// editPatterns adds exclude patterns to the given folders, or removes them if undo is set. It updates both the
 // configuration file and the elements of the folders slice.
-func (a *App) changeSkipped(folders []config.Folder, patterns []string, undo bool) error {
+func (a *App) editPatterns(folders []config.Folder, patterns []string, undo bool) error {
 	given := func(p string) bool { return slices.Contains(patterns, p) }
 	added := make(map[string][]string) // by folder
 	for _, p := range patterns {
@@ -102,10 +140,7 @@ func addPattern(added map[string][]string, folders []config.Folder, pattern stri
 			continue
 		}
 
-		useless = Usagef(`"%s" would have no effect: %s`, pattern, all[n].Why)
-		if all[n].Instead != "" {
-			useless = errhint.With(useless, "use "+all[n].Instead)
-		}
+		useless = noEffect(all[n])
 	}
 	if used {
 		return nil

@@ -1,46 +1,23 @@
 package app
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
-	"sync/atomic"
-
-	"golang.org/x/sync/errgroup"
 
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
-	"coffer/internal/config"
+	"coffer/machine"
 	"coffer/service"
 )
 
-// ServeWizard serves the web UI for setup and recovery, and passes the UI's login links to the show callback. It
-// returns when the user moves on to the service's web UI or, if they chose "Only look at my backups", when that
-// read-only session ends.
-func (a *App) ServeWizard(ctx context.Context, show func(service.Links) error) error {
-	visit := NewVisitPage(ctx)
-	err := service.ServeSetup(ctx, service.SetupPage{
-		StateDir:  config.UsualStateDir(),
-		Flow:      Flow(a.ConfigFile, func(a *App, ctx context.Context) error { return a.Welcome(ctx, visit) }),
-		FollowUps: Offers(a.ConfigFile),
-		Show:      show,
-		Leave: func(ctx context.Context) (service.Links, error) {
-			if links := visit.links.Load(); links != nil {
-				return *links, nil
-			}
-			links, err := a.LinksOfService(ctx)
-			return links, withRemedy(err)
-		},
-	})
-
-	// The setup socket is closed by now, so the desktop icon cannot show these backups to the computer's next user.
-	return errors.Join(err, visit.serving.Wait())
-}
-
 // Welcome asks whether the user wants to set up, recover or just browse, and runs that flow. If the machine is
 // already set up, it only starts the service, so that the web UI can show any failure and offer to retry.
-func (a *App) Welcome(ctx context.Context, visit *VisitPage) error {
+//
+// If the user only wants to browse, Welcome passes the read-only session to browse, which must see to [EndVisit].
+func (a *App) Welcome(ctx context.Context, browse func(*machine.Machine) error) error {
 	if a.IsSetUp() {
 		a.working("Starting coffer")
 		if _, err := a.LinksOfService(ctx); err != nil {
@@ -67,7 +44,12 @@ func (a *App) Welcome(ctx context.Context, visit *VisitPage) error {
 			_, err = a.Recover(ctx, new(RecoverOptions))
 			return err
 		}
-		return visit.begin(ctx, a)
+
+		m, err := a.LookOnly(ctx)
+		if err != nil {
+			return err
+		}
+		return cmp.Or(browse(m), ask.ErrLeave)
 	}})
 }
 
@@ -98,52 +80,6 @@ func (a *App) askWish(ctx context.Context) (string, error) {
 func (a *App) IsSetUp() bool {
 	_, err := os.Lstat(a.ConfigFile)
 	return !errors.Is(err, os.ErrNotExist)
-}
-
-// VisitPage serves the web UI for a read-only session, and outlives the flow that starts it.
-type VisitPage struct {
-	ctx     context.Context
-	serving errgroup.Group
-	links   atomic.Pointer[service.Links] // nil until the web UI is served
-}
-
-// NewVisitPage returns a new VisitPage. Once a read-only session starts, the VisitPage serves the session's web UI
-// until ctx is done.
-func NewVisitPage(ctx context.Context) *VisitPage { return &VisitPage{ctx: ctx} }
-
-// begin starts a read-only web UI for browsing backups. The server keeps running in the background and cleans up when
-// it stops. Once it is up, begin returns [ask.ErrLeave] to redirect the browser to it.
-func (v *VisitPage) begin(ctx context.Context, a *App) error {
-	m, err := a.LookOnly(ctx)
-	if err != nil {
-		return err
-	}
-
-	served := make(chan struct{})
-	failed := make(chan error, 1)
-	show := func(links service.Links) error {
-		v.links.Store(&links)
-		close(served)
-		return nil
-	}
-	v.serving.Go(func() error {
-		err := service.ServeVisit(v.ctx, m, service.IdleLimit, show)
-		err = errors.Join(err, EndVisit(m))
-
-		// Errors go to begin until the server is up, and to ServeWizard after that.
-		if v.links.Load() != nil {
-			return err
-		}
-		failed <- err
-		return nil
-	})
-
-	select {
-	case <-served:
-		return ask.ErrLeave
-	case err := <-failed:
-		return err
-	}
 }
 
 // LinksOfService returns login links for the service's web UI, first starting the service if it is not running or is

@@ -1,6 +1,6 @@
-// Package service runs the backup scheduler (package daemon), the web UI (package web) and the S3 endpoint (package
-// proxy) in one process, and lets commands control it over a socket with a [Client]. service.go wires the parts
-// together.
+// Package service runs the backup scheduler (package daemon) and the S3 endpoint (package proxy) in one process,
+// serves the web UI that its caller provides, and lets commands control it over a socket with a [Client]. service.go
+// wires the parts together.
 //
 // The service reads the coffer.toml written by "coffer setup", and is started by "coffer service" or the cofferd
 // link:
@@ -28,7 +28,6 @@ import (
 
 	"coffer"
 	"coffer/internal/action"
-	"coffer/internal/ask"
 	"coffer/internal/config"
 )
 
@@ -41,12 +40,11 @@ const (
 )
 
 // Main runs the service with the given command-line arguments until it is stopped, and returns the exit status. The
-// flows callback receives the path of the configuration file and returns the interactive operations to offer in the
-// web UI.
-func Main(args []string, flows func(file string) []ask.Offer) int {
+// service calls newPage whenever it opens a port for the web UI.
+func Main(args []string, newPage NewPage) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	err := start(ctx, args, flows)
+	err := start(ctx, args, newPage)
 	if err == nil || errors.Is(err, flag.ErrHelp) {
 		return 0
 	}
@@ -72,7 +70,7 @@ type exitError struct {
 func (e *exitError) Unwrap() error { return e.error }
 
 // start parses the command line and runs the service, unless --version or --tell is given.
-func start(ctx context.Context, args []string, flows func(file string) []ask.Offer) error {
+func start(ctx context.Context, args []string, newPage NewPage) error {
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP) // as early as possible, because an unhandled SIGHUP stops the process
 	defer signal.Stop(hup)
@@ -97,7 +95,7 @@ func start(ctx context.Context, args []string, flows func(file string) []ask.Off
 		return tell(ctx, file, serviceFailure())
 	}
 
-	err = runUntilStopped(ctx, file, hup, flows(file))
+	err = runUntilStopped(ctx, file, hup, newPage)
 	switch {
 	case errors.Is(err, errRunning):
 		return &exitError{err, exitRunning,

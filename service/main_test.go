@@ -22,8 +22,6 @@ import (
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
-	"coffer/internal/action"
-	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/keyring"
 	"coffer/machine"
@@ -37,12 +35,6 @@ import (
 	"coffer/upstream"
 	"coffer/upstream/folder"
 )
-
-func TestMain(m *testing.M) {
-	// If the tests run as root, the page must refuse this flow.
-	flows := func(string) []ask.Offer { return []ask.Offer{{Actions: []action.Action{action.AddTarget}}} }
-	testuser.Main(m, "cofferd", func() { os.Exit(Main(os.Args[1:], flows)) })
-}
 
 // computer is a machine that was set up, with a folder, a target and a key.
 type computer struct {

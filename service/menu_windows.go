@@ -15,7 +15,7 @@ import (
 	"coffer/internal/durable"
 )
 
-// menuIcon contains service/internal/web/assets/icon.svg as PNG images of 48 and 256 pixels.
+// menuIcon contains web/assets/icon.svg as PNG images of 48 and 256 pixels.
 //
 //go:embed coffer.ico
 var menuIcon []byte

@@ -19,7 +19,6 @@ import (
 	"coffer"
 	"coffer/daemon"
 	"coffer/internal/action"
-	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/env"
 	"coffer/internal/flock"
@@ -31,7 +30,6 @@ import (
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/service/endpoint"
-	"coffer/service/internal/web"
 )
 
 // service holds all components of the process. It extends the daemon with what the web UI and the control socket need
@@ -46,9 +44,9 @@ type service struct {
 	stop           func() // ends the process
 	stopParts      context.CancelCauseFunc
 
-	flows      []ask.Offer // offered in the web UI
+	newPage    NewPage // nil: there is no web UI
 	pageWanted chan struct{}
-	page       atomic.Pointer[web.Web] // nil while it has no port
+	page       atomic.Pointer[Page] // nil while it has no port
 	history    atomic.Pointer[cachedHistory]
 
 	reloading sync.Mutex
@@ -72,11 +70,11 @@ type Env interface {
 }
 
 // Run runs the service with the given configuration file until ctx is done. Unlike [Main], it does not handle signals,
-// and its web UI has no interactive dialogues.
+// and has no web UI.
 func Run(ctx context.Context, file string) error { return runUntilStopped(ctx, file, nil, nil) }
 
 // runUntilStopped runs the service until it is stopped or fails. After [service.relocate], it opens the service again.
-func runUntilStopped(ctx context.Context, file string, hup <-chan os.Signal, flows []ask.Offer) error {
+func runUntilStopped(ctx context.Context, file string, hup <-chan os.Signal, newPage NewPage) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	for {
@@ -86,7 +84,7 @@ func runUntilStopped(ctx context.Context, file string, hup <-chan os.Signal, flo
 		}
 
 		s.stop = stop
-		s.flows = flows
+		s.newPage = newPage
 		if err := s.run(ctx, hup); err != nil || ctx.Err() != nil {
 			return err
 		}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -14,10 +13,8 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
 
-	"coffer/internal/ask"
 	"coffer/internal/flock"
 	"coffer/internal/serve"
-	"coffer/service/internal/web"
 )
 
 // Files in the state directory that belong to a running setup.
@@ -26,17 +23,23 @@ const (
 	setupLock   = "setup.lock"
 )
 
-// SetupPage configures the web UI served by [ServeSetup]. All fields are required.
-type SetupPage struct {
-	StateDir  string
-	Flow      ask.Flow
-	FollowUps []ask.Offer // see [web.StandaloneConfig.FollowUps]
+// Setup configures the web UI served by [ServeSetup]. All fields are required.
+type Setup struct {
+	StateDir string
+
+	// NewPage creates the wizard, which will be served on the given port until ctx is done.
+	NewPage func(ctx context.Context, port int) SetupPage
 
 	// Show is called with the initial login links.
 	Show func(Links) error
+}
 
-	// Leave returns the links to which "Show my backups" leads. See [web.StandaloneConfig.Leave].
-	Leave func(context.Context) (Links, error)
+// SetupPage is the web UI of a machine that is not set up.
+type SetupPage interface {
+	Page
+
+	// Wait returns when the page is no longer needed.
+	Wait() error
 }
 
 // SetupLinks returns fresh login links from a running [ServeSetup], or [ErrNotRunning] if there is none.
@@ -45,10 +48,10 @@ func SetupLinks(ctx context.Context, stateDir string) (Links, error) {
 }
 
 // ServeSetup serves the setup wizard on a free port. It needs neither a configuration nor a running service. It returns
-// nil when the user moves on to their backups. It returns an error if ctx is done or the user is idle for [IdleLimit].
+// the result of [SetupPage.Wait].
 //
 // If another process is already serving the wizard, ServeSetup just shows that process's login links.
-func ServeSetup(ctx context.Context, p SetupPage) error {
+func ServeSetup(ctx context.Context, p Setup) error {
 	if err := os.MkdirAll(p.StateDir, 0o700); err != nil {
 		return fmt.Errorf("creating the state folder: %w", err)
 	}
@@ -80,7 +83,7 @@ func ServeSetup(ctx context.Context, p SetupPage) error {
 
 // serve implements [ServeSetup] in the process that holds the lock. It serves the web UI, and a socket from which
 // later processes can get login links, until the UI is no longer needed or an error occurs.
-func (p SetupPage) serve(ctx context.Context) error {
+func (p Setup) serve(ctx context.Context) error {
 	socket := filepath.Join(p.StateDir, setupSocket)
 	control, err := listenAt(socket)
 	if err != nil {
@@ -98,19 +101,8 @@ func (p SetupPage) serve(ctx context.Context) error {
 	defer stop()
 	serving, ctx := errgroup.WithContext(ctx)
 
-	log := zap.NewNop()
-	page := web.NewStandalone(ctx, web.StandaloneConfig{
-		Port:      all[0].Addr().(*net.TCPAddr).Port,
-		Log:       log,
-		Flow:      p.Flow,
-		FollowUps: p.FollowUps,
-		Leave: func(ctx context.Context) (string, error) {
-			links, err := p.Leave(ctx)
-			return links.Secret, err
-		},
-	})
-
-	serving.Go(func() error { return servePageOn(ctx, page, all, log) })
+	page := p.NewPage(ctx, portOf(all))
+	serving.Go(func() error { return servePageOn(ctx, page, all, zap.NewNop()) })
 	serving.Go(func() error { return serve.Server{Handler: giveLinks(page), Drain: controlDrain}.Run(ctx, control) })
 	serving.Go(func() error { return p.Show(newLinks(page, os.Geteuid())) })
 	serving.Go(func() error {
@@ -121,7 +113,7 @@ func (p SetupPage) serve(ctx context.Context) error {
 }
 
 // giveLinks returns a handler for [Client.Links] that accepts only the current user and root.
-func giveLinks(page linker) http.Handler {
+func giveLinks(page Page) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		uid, err := peer(serve.Conn(r))
 		if err != nil || !trusted(uid) {

@@ -12,6 +12,7 @@ import (
 	"coffer/keyring"
 	"coffer/seal"
 	"coffer/service"
+	"coffer/web"
 )
 
 func (a *cli) containerCommand() *cobra.Command {
@@ -55,7 +56,7 @@ case it refuses to start if any target is empty, since its disk may not be mount
 // requested S3 bucket if necessary, and runs the service. It returns only on error.
 func (a *cli) container(ctx context.Context) error {
 	// serve never returns.
-	serve := func() { os.Exit(service.Main([]string{"--config", a.ConfigFile}, app.Offers)) }
+	serve := func() { os.Exit(service.Main([]string{"--config", a.ConfigFile}, web.ForService)) }
 	if os.Getenv(app.TargetsVariable) == "" && disk.Exists(a.ConfigFile) {
 		serve()
 	}

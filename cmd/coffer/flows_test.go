@@ -755,7 +755,7 @@ func TestRecoverMovedTarget(t *testing.T) {
 	other.sees("target  folder  "+p.path("moved"), "target")
 }
 
-// If the record for --undo cannot be written, the restore is complete nevertheless, and says that --undo will not work.
+// If the record for --undo cannot be written, the restore is complete nevertheless, and says that it cannot be undone.
 func TestRestoreWithoutRecord(t *testing.T) {
 	p := ready(t)
 	p.write("letter", "Dear Anna,")
@@ -763,7 +763,7 @@ func TestRestoreWithoutRecord(t *testing.T) {
 	p.write(".local/state/coffer/last-restore/in the way", "")
 
 	got := p.run(exitOK, "restore", p.path("letter"), "--to", p.path("out"))
-	if !strings.Contains(got, "✓") || !strings.Contains(got, "--undo will not work") {
+	if !strings.Contains(got, "✓") || !strings.Contains(got, "cannot be undone") {
 		t.Errorf("got %s", got)
 	}
 }

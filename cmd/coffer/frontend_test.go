@@ -456,7 +456,7 @@ var pageFlows = map[string]func(*app.App, context.Context) error{
 		_, err := a.Setup(ctx, new(app.SetupOptions))
 		return err
 	},
-	"page first": func(a *app.App, ctx context.Context) error { return a.Welcome(ctx, app.NewVisitPage(ctx)) },
+	"page first": func(a *app.App, ctx context.Context) error { return a.Welcome(ctx, app.EndVisit) },
 	"page look":  lookAndLeave,
 }
 

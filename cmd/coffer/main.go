@@ -18,10 +18,10 @@ import (
 	"github.com/inconshreveable/mousetrap"
 	"github.com/spf13/cobra"
 
-	"coffer/app"
 	"coffer/internal/collector"
 	"coffer/service"
 	"coffer/upstream"
+	"coffer/web"
 )
 
 func main() {
@@ -29,7 +29,7 @@ func main() {
 	collector.Limit()
 	if filepath.Base(os.Args[0]) == "cofferd" {
 		// cofferd is a link to this executable.
-		os.Exit(service.Main(os.Args[1:], app.Offers))
+		os.Exit(service.Main(os.Args[1:], web.ForService))
 	}
 
 	// Otherwise cobra refuses to run when started by a double-click on Windows.

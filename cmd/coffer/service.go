@@ -12,6 +12,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/machine"
 	"coffer/service"
+	"coffer/web"
 )
 
 func (a *cli) serviceCommand() *cobra.Command {
@@ -38,7 +39,7 @@ service, for example after an update.`,
 	cmd.Flags().BoolVar(&supervise, "supervise", false, "log to service.log and restart after a crash")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if !supervise {
-			os.Exit(service.Main([]string{"--config", a.ConfigFile}, app.Offers))
+			os.Exit(service.Main([]string{"--config", a.ConfigFile}, web.ForService))
 		}
 		return service.Supervise(cmd.Context(), a.ConfigFile)
 	}

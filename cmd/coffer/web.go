@@ -19,6 +19,7 @@ import (
 	"coffer/internal/safepath"
 	"coffer/machine"
 	"coffer/service"
+	"coffer/web"
 )
 
 // pageLink is the output of "web" with --json.
@@ -90,7 +91,7 @@ func (a *cli) webOrWizard(ctx context.Context, onlyPrint bool) error {
 		}
 	}
 
-	return a.ServeWizard(ctx, func(links service.Links) error {
+	return web.ServeWizard(ctx, a.App, func(links service.Links) error {
 		a.note("Continue in the browser. Ctrl-C here stops the web UI.")
 		return a.showLink(ctx, links, onlyPrint)
 	})
@@ -99,7 +100,7 @@ func (a *cli) webOrWizard(ctx context.Context, onlyPrint bool) error {
 // web opens the web UI for m. In a read-only session, this process serves it until ctx is done.
 func (a *cli) web(ctx context.Context, m *machine.Machine, onlyPrint bool) error {
 	if m.Visit != nil {
-		return service.ServeVisit(ctx, m, 0, func(links service.Links) error {
+		return web.ServeVisit(ctx, m, 0, func(links service.Links) error {
 			a.note("The web UI runs until you press Ctrl-C here.")
 			return a.showLink(ctx, links, onlyPrint)
 		})

@@ -140,7 +140,7 @@ func (w *Web) restore(r *http.Request) (page, error) {
 		return page{}, err
 	}
 
-	b := &restoreView{backupPath: p, Word: trimmedField(r, "find"), Headline: w.config.Service.Status().Headline}
+	b := &restoreView{backupPath: p, Word: trimmedField(r, "find"), Headline: w.config.Status().Headline}
 	b.Visit = w.visiting()
 	view := page{Name: "restore", Title: "Restore", Body: b}
 	if !p.At.IsZero() {

@@ -41,7 +41,7 @@ func only(a action.Action) []action.Action { return []action.Action{a} }
 func (s *site) serveFlows(t *testing.T, uid int, flows ...ask.Offer) (*Web, *user) {
 	t.Helper()
 	s.asked = nil
-	w := New(Config{Service: s.service, Port: testPort, Log: zap.NewNop(), Flows: flows, User: uid})
+	w := New(Config{API: s.standIn, Port: testPort, Log: zap.NewNop(), Flows: flows, User: uid})
 	t.Cleanup(w.Close)
 	return w, signInAt(t, w, w.access)
 }
@@ -143,8 +143,8 @@ func TestFlowsInService(t *testing.T) {
 
 func (s *site) wasAsked(t *testing.T, want ...string) {
 	t.Helper()
-	s.service.mu.Lock()
-	defer s.service.mu.Unlock()
+	s.standIn.mu.Lock()
+	defer s.standIn.mu.Unlock()
 	if !slices.Equal(s.asked, want) {
 		t.Errorf("the service was asked for %q, want %q", s.asked, want)
 	}
@@ -229,7 +229,7 @@ func TestHintsGetButtons(t *testing.T) {
 		// Words never become a button, even if a file name looks like advice.
 		{advice.Say("Print it: coffer key print"), []string{"!<button", "!<code>"}},
 	} {
-		s.service.status.Problems = problem.List{{Severity: problem.Warning, Text: "The sheet is old.", Hint: c.hint}}
+		s.standIn.status.Problems = problem.List{{Severity: problem.Warning, Text: "The sheet is old.", Hint: c.hint}}
 		_, u := s.serveFlows(t, ordinaryUser, offers...)
 		u.get("/")
 		u.sees("The sheet is old.")
@@ -245,8 +245,8 @@ func TestHeadlineGetsButton(t *testing.T) {
 		{Kind: "sheet", Text: "Print a new recovery sheet.", Hint: advice.Do("Print it", action.PrintSheet)},
 		{Kind: "key", Text: "The key is new.", Hint: advice.Do("Print it", action.PrintSheet)},
 	} {
-		s.service.status.Problems = problem.List{p}
-		s.service.status.Headline = daemon.Verdict(&s.service.status)
+		s.standIn.status.Problems = problem.List{p}
+		s.standIn.status.Headline = daemon.Verdict(&s.standIn.status)
 		_, u := s.serveFlows(t, ordinaryUser, offers...)
 		u.get("/")
 		u.page = u.find(`(?s)class="hero"(.*?)</section>`)
@@ -260,7 +260,7 @@ func TestIdleVisit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		idle := make(chan time.Time, 1)
 		w := New(Config{
-			Service: s.service, Port: testPort, Log: zap.NewNop(),
+			API: s.standIn, Port: testPort, Log: zap.NewNop(),
 			IdleLimit: time.Hour, OnIdle: func() { idle <- time.Now() },
 		})
 		u := signInAt(t, w, w.access)
@@ -326,8 +326,8 @@ func TestFollowUps(t *testing.T) {
 
 func TestHeadlineWithColonInName(t *testing.T) {
 	s := emptySite(t)
-	s.service.status.Problems = problem.List{problem.Problem{}.WithReason("/Tax: 2025 is not backed up", "it is locked")}
-	s.service.status.Headline = daemon.Verdict(&s.service.status)
+	s.standIn.status.Problems = problem.List{problem.Problem{}.WithReason("/Tax: 2025 is not backed up", "it is locked")}
+	s.standIn.status.Headline = daemon.Verdict(&s.standIn.status)
 	_, u := s.serveFlows(t, ordinaryUser)
 	u.get("/")
 	u.sees("<h1>/Tax: 2025 is not backed up</h1>", "<p>It is locked.</p>")

@@ -17,6 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer"
+	"coffer/app"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
@@ -203,6 +204,8 @@ func explain(err error) *pageError {
 			Text:   "This version is on a disk that is not plugged in.",
 			Hint:   advice.Say("Plug it in; this page will update automatically."),
 		}
+	case errors.As(err, new(app.UsageError)):
+		return &pageError{http.StatusBadRequest, human.Sentence(err.Error()), errhint.Of(err)}
 	case len(errhint.Of(err)) > 0:
 		return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), errhint.Of(err)}
 	case errors.Is(err, report.ErrVersion):

@@ -16,11 +16,12 @@ import (
 	"coffer/internal/notify"
 	"coffer/machine"
 	"coffer/machine/history"
+	"coffer/service"
 )
 
-// Visit returns the [Service] for a read-only session (see [machine.Visit]), in which the web UI offers only browsing
+// Visit returns the [service.API] for a read-only session (see [machine.Visit]), in which the web UI offers only browsing
 // and restoring.
-func Visit(m *machine.Machine) Service {
+func Visit(m *machine.Machine) service.API {
 	return &visit{machine: m, opened: make(map[string]*history.History)}
 }
 

@@ -2,10 +2,8 @@ package web
 
 import (
 	"archive/zip"
-	"cmp"
 	"compress/flate"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -22,10 +20,12 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/app"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
 	"coffer/internal/advice"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine/history"
@@ -39,101 +39,98 @@ type restoredView struct {
 	Text   string
 	Kept   string // the folder with the files that were replaced
 	Gaps   []report.Gap
-	Notes  []report.Gap
+	Notes  []ask.Message
 	Undo   bool
 }
 
-// withoutUndo replaces the Undo button with a note giving the reason, unless reason is empty.
-func (b *restoredView) withoutUndo(reason string) {
-	if reason != "" {
-		b.Undo = false
-		b.Notes = append(b.Notes, report.Gap{Text: "This restore cannot be undone: " + reason})
-	}
-}
-
-// putBack restores the picked files and folders, and shows the result. One undo reverses all of them. If one of several
-// fails, the others are still restored.
+// putBack restores the picked files and folders, and shows the result. One undo reverses all of them.
 func (w *Web) putBack(r *http.Request) (page, error) {
 	all, err := w.picked(r)
 	if err != nil {
 		return page{}, err
 	}
 
-	// Restores with the same Command are undone together.
-	o := history.RestoreOptions{Command: rand.Text()}
+	var o history.RestoreOptions
 	if to := trimmedField(r, "to"); to != "" {
 		dir, _ := os.UserHomeDir() // the settings need it, too
 		if o.To, err = config.Expand(dir, to); err != nil {
 			return page{}, err
 		}
 	}
+	var items []app.RestoreItem
+	for _, v := range all {
+		items = append(items, app.RestoreItem{Path: v.absolute(), At: v.At})
+	}
 
-	b := restoredView{Folder: all[0].Up().Then(time.Time{}), Item: all[0].Name()}
-	failed := 0
-	noUndo := ""
-	refused := false // the last item is a system folder of another machine
-	for i, v := range all {
-		o.Path = v.absolute()
-		o.At = v.At
-		o.More = i < len(all)-1
-		got, err := v.history.Restore(context.WithoutCancel(r.Context()), o) // finish even if the user closes the tab
-		if err != nil && len(all) == 1 {
-			return page{}, err
-		}
-		if err != nil {
-			failed++
-			got.Gaps = append(got.Gaps, history.FailedGaps([]report.FileError{report.NewFileError(v.Path, err)})...)
-		}
+	// The restore finishes even if the user closes the tab.
+	a, t := w.newApp()
+	result, err := a.RestoreItems(context.WithoutCancel(r.Context()), all[0].history, items, o)
+	if result == nil {
+		return page{}, err
+	}
 
+	b := restoredView{Folder: all[0].Up().Then(time.Time{}), Item: all[0].Name(), Gaps: result.Gaps}
+	b.Notes = t.warnings(result.Gaps...)
+	for _, got := range result.Restored {
 		if len(got.Replaced) > 0 {
 			b.Kept = config.FolderName(filepath.Dir(got.Replaced[0].To))
 		}
 		for _, owner := range got.NewOwners {
-			b.Notes = append(b.Notes, report.Gap{Text: owner.String()})
+			b.Notes = append(b.Notes, ask.Message{Text: owner.String()})
 		}
-		b.Notes = append(b.Notes, got.Notes...)
-		failed += len(got.Failed)
-		noUndo = cmp.Or(noUndo, got.NoUndo)
-		b.Gaps = append(b.Gaps, got.Gaps...)
-		b.Undo = b.Undo || (err == nil && !got.Unchanged() && !got.Time.IsZero())
-		refused = err == nil && got.Time.IsZero()
 	}
-	b.Gaps = report.Distinct(b.Gaps)
-	b.Notes = report.Distinct(b.Notes)
+	b.Notes = ask.Distinct(b.Notes)
 
-	// Sum up the result in one sentence. Undo is false here if the restore has changed nothing.
-	what := all[0].Name() + " is"
-	when := human.When(all[0].Time, time.Now())
-	many := len(all) > 1
-	switch {
-	case failed > 0:
-		b.Text = human.Count(failed, "file") + " could not be restored"
-	case len(b.Gaps) > 0 && many:
-		b.Text = human.Count(len(all), "item") + " are restored, but files may be missing or old"
-	case refused:
-		b.Text = what + " not restored"
-	case len(b.Gaps) > 0:
-		b.Text = fmt.Sprintf("%s as it was %s, but files may be missing or old", what, when)
-	case many && o.To != "":
-		b.Text = fmt.Sprintf("%s are in %s", human.Count(len(all), "item"), home(config.FolderName(o.To)))
-	case many:
-		b.Text = human.Count(len(all), "item") + " are back"
-	case !b.Undo:
-		b.Text = fmt.Sprintf("%s already as it was %s", what, when)
-	case o.To != "":
-		b.Text = fmt.Sprintf("%s in %s, as of %s", what, home(config.FolderName(o.To)), when)
-	default:
-		b.Text = fmt.Sprintf("%s back, as of %s", what, when)
-	}
-
-	b.withoutUndo(noUndo)
-	w.config.Service.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
+	cannotUndo := func(got history.Restored) bool { return got.NoUndo != "" }
+	b.Undo = changedFiles(result) && !slices.ContainsFunc(result.Restored, cannotUndo)
+	b.Text = restoredText(all, result, o.To)
+	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
 	return page{Name: "restored", Title: "Restored", Body: b}, nil
 }
 
-// undo reverses the last restore. If some files cannot be reverted, the error reports the first of them.
-func (w *Web) undo(*http.Request) error {
-	_, stay, err := history.Undo(w.config.Machine(), false)
+// changedFiles reports whether a restore has written or moved anything.
+func changedFiles(result *app.RestoreResult) bool {
+	return slices.ContainsFunc(result.Restored, func(got history.Restored) bool {
+		return !got.Unchanged() && !got.Time.IsZero()
+	})
+}
+
+// restoredText sums up the restore of the picked items in one sentence. The folder to is empty if they were restored in
+// place.
+func restoredText(picked []version, result *app.RestoreResult, to string) string {
+	failed := len(picked) - len(result.Restored)
+	for _, got := range result.Restored {
+		failed += len(got.Failed)
+	}
+
+	what := picked[0].Name() + " is"
+	when := human.When(picked[0].Time, time.Now())
+	many := len(picked) > 1
+	switch {
+	case failed > 0:
+		return human.Count(failed, "file") + " could not be restored"
+	case !result.OK && many:
+		return human.Count(len(picked), "item") + " are restored, but files may be missing or old"
+	case result.Restored[0].Time.IsZero(): // a system folder of another machine
+		return what + " not restored"
+	case !result.OK:
+		return fmt.Sprintf("%s as it was %s, but files may be missing or old", what, when)
+	case many && to != "":
+		return fmt.Sprintf("%s are in %s", human.Count(len(picked), "item"), home(config.FolderName(to)))
+	case many:
+		return human.Count(len(picked), "item") + " are back"
+	case !changedFiles(result):
+		return fmt.Sprintf("%s already as it was %s", what, when)
+	case to != "":
+		return fmt.Sprintf("%s in %s, as of %s", what, home(config.FolderName(to)), when)
+	}
+	return fmt.Sprintf("%s back, as of %s", what, when)
+}
+
+// undo reverses the last restore, and lists the files that it could not change back, if any.
+func (w *Web) undo(rw http.ResponseWriter, r *http.Request) error {
+	a, _ := w.newApp()
+	result, err := a.UndoRestore(w.config.Machine(), false)
 	switch {
 	case errors.Is(err, history.ErrNoRestore):
 		return &pageError{
@@ -141,12 +138,17 @@ func (w *Web) undo(*http.Request) error {
 			Text:   human.Sentence(err.Error()),
 			Hint:   advice.Say("Only the last restore can be undone, and only once."),
 		}
-	case err != nil:
+	case result == nil:
 		return err
-	case len(stay) > 0:
-		return fmt.Errorf("%s: %s", stay[0].Path, stay[0].Err)
+	case result.OK:
+		w.config.Note(daemon.Event{Kind: daemon.Restored, Result: "The last restore was undone"})
+		w.redirect(rw, r, "/restore?done=undone")
+		return nil
 	}
-	w.config.Service.Note(daemon.Event{Kind: daemon.Restored, Result: "The last restore was undone"})
+
+	b := restoredView{Text: "Only part of the last restore was undone", Gaps: result.Gaps}
+	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
+	w.render(rw, r, http.StatusOK, page{Name: "restored", Title: "Undone", Body: b})
 	return nil
 }
 

@@ -33,7 +33,7 @@ type overviewBody struct {
 // the place of the overall status.
 func (w *Web) overview(*http.Request) (page, error) {
 	m := w.config.Machine()
-	st := withoutIncidents(w.config.Service.Status())
+	st := withoutIncidents(w.config.Status())
 	b := overviewBody{
 		Status:    st,
 		Alerts:    m.Alerts(),
@@ -138,7 +138,7 @@ func (w *Web) startBackup(ctx context.Context, q daemon.BackupRequest) error {
 	defer cancel()
 
 	// The first event cancels ctx, so an error is meaningful only while ctx is still live.
-	_, err := w.config.Service.Backup(ctx, q, func(daemon.Event) { cancel() })
+	_, err := w.config.Backup(ctx, q, func(daemon.Event) { cancel() })
 	if ctx.Err() == nil {
 		return err
 	}
@@ -150,17 +150,17 @@ func (w *Web) pause(r *http.Request) error {
 	if err != nil || length < 0 {
 		return &pageError{http.StatusBadRequest, "The request has no valid duration.", nil}
 	}
-	w.config.Service.Pause(length)
+	w.config.Pause(length)
 	return nil
 }
 
 func (w *Web) resume(*http.Request) error {
-	w.config.Service.Resume()
+	w.config.Resume()
 	return nil
 }
 
 func (w *Web) eject(r *http.Request) error {
-	err := w.config.Service.Eject(r.Context(), r.FormValue("target"))
+	err := w.config.Eject(r.Context(), r.FormValue("target"))
 	switch {
 	case errors.Is(err, udisks.ErrBusy):
 		return &pageError{

@@ -16,7 +16,7 @@ const (
 // events streams server-sent events that tell an open page when to reload. The open connection also assures the page
 // that this server process is still running.
 func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
-	events := w.config.Service.Subscribe(r.Context())
+	events := w.config.Subscribe(r.Context())
 	shown := w.rewinder.last()
 	w.stream(rw, r, w.config.Stop, liveEvery, liveRefresh, func() (changed bool) {
 		run := w.rewinder.last()

@@ -148,12 +148,15 @@ func followUp(offer ask.Offer, earlier ask.Result) ask.Flow {
 	}
 }
 
+// Close interrupts the running dialogue and waits for it to end.
+func (a *Standalone) Close() { a.wizard.interrupt() }
+
 // Wait blocks until the UI is no longer needed and its dialogue has ended. It returns nil if the user moved on to their
 // backups; see [StandaloneConfig.Leave]. Otherwise it returns [ErrIdle] or the reason for the context's cancellation.
 // HTTP requests may still be running, and the caller must drain them.
 func (a *Standalone) Wait() error {
 	<-a.wizard.ctx.Done()
-	a.wizard.interrupt()
+	a.Close()
 
 	if cause := context.Cause(a.wizard.ctx); cause != errLeft {
 		return cause

@@ -94,13 +94,13 @@ func TestBrowser(t *testing.T) {
 		}
 	}
 	for _, state := range []string{"busy", "waiting", "unplugged", "paused", "access", "full", "missing", "empty", "ok"} {
-		s.service.set(state)
+		s.standIn.set(state)
 		show("/", "overview-"+state)
 	}
 	for view, path := range views {
 		show(path, view)
 	}
-	s.service.set("unplugged")
+	s.standIn.set("unplugged")
 	if err := os.Rename(s.disk(), s.disk()+".unplugged"); err != nil {
 		t.Fatal(err)
 	}
@@ -116,10 +116,10 @@ func TestBrowserWork(t *testing.T) {
 	s := newSite(t)
 	b := newTab(t)
 	b.signIn(s)
-	s.service.set("waiting")
+	s.standIn.set("waiting")
 	b.wait(`document.querySelector("h1").innerText.includes("14 files are waiting")`)
 	b.wait(`document.querySelector("[aria-live]").textContent.startsWith("14 files are waiting")`)
-	s.service.set("access")
+	s.standIn.set("access")
 	b.wait(`document.querySelector(document.querySelector("a.attention").hash).innerText.includes("access key was rejected")`)
 	b.open("/restore")
 	b.do(chromedp.SendKeys(chromedp.CSS("input[name=find]"), "cake\r"))
@@ -193,7 +193,7 @@ func TestBrowserFocus(t *testing.T) {
 	b.open("/")
 	b.press(`[action$="/eject"] button`)
 	b.focusIs("You can unplug the disk.")
-	s.service.set("paused")
+	s.standIn.set("paused")
 	b.wait(`document.querySelector("h1").innerText.startsWith("Paused")`)
 	b.press(`[action$="/resume"] button`)
 	b.focusIs("Paused")
@@ -201,6 +201,6 @@ func TestBrowserFocus(t *testing.T) {
 	// The view changes by itself, and the button with the focus disappears.
 	b.do(chromedp.KeyEvent("\t"))
 	b.focusIs("Resume now")
-	s.service.set("ok")
+	s.standIn.set("ok")
 	b.focusIs("Everything is backed up")
 }

@@ -13,6 +13,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/service"
 )
 
 // flowWindow is how long after the sign-in a session may start a flow. Flows show the key and change targets, so a
@@ -71,7 +72,7 @@ func (w *Web) startFlow(rw http.ResponseWriter, r *http.Request) error {
 func (w *Web) withAlerts(o ask.Offer) ask.Flow {
 	return func(ctx context.Context, f ask.Frontend) error {
 		targets := fingerprintTargets(w.config.Machine().File)
-		alertingFrontend := &alertingFrontend{Frontend: f, service: w.config.Service, offer: o, targets: targets}
+		alertingFrontend := &alertingFrontend{Frontend: f, service: w.config.API, offer: o, targets: targets}
 		defer func() {
 			alertingFrontend.checkTargets()
 
@@ -85,7 +86,7 @@ func (w *Web) withAlerts(o ask.Offer) ask.Flow {
 // alertingFrontend wraps an [ask.Frontend] and alerts the owner if the flow shows a secret or changes a target.
 type alertingFrontend struct {
 	ask.Frontend
-	service Service
+	service service.API
 	offer   ask.Offer
 	targets string // see fingerprintTargets
 	shown   bool   // a secret was reported

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -23,6 +24,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
 
@@ -317,7 +319,7 @@ func TestEvents(t *testing.T) {
 	if got := next(); got != "hello" {
 		t.Errorf("first %q", got)
 	}
-	s.service.set("busy")
+	s.standIn.set("busy")
 	if got := next(); got != "change" {
 		t.Errorf("then %q", got)
 	}
@@ -388,5 +390,25 @@ func TestWayUp(t *testing.T) {
 		if resp, _ := s.get(t, c, html.UnescapeString(l[1])); resp.StatusCode != http.StatusOK {
 			t.Errorf("%s: %s", l[1], resp.Status)
 		}
+	}
+}
+
+// The web UI shows the same warnings as the CLI, because both call the same operation.
+func TestRestoreWarnsOfOpenFile(t *testing.T) {
+	s := newSite(t)
+	s.write("Recipes/cake.md", "spoiled")
+	file, err := os.OpenFile(s.home("Recipes/cake.md"), os.O_RDWR, 0)
+	testfiles.Must(t, err)
+	defer file.Close()
+
+	editor := exec.Command("sleep", "600")
+	editor.Stdout = file
+	testfiles.Must(t, editor.Start())
+	defer editor.Wait()
+	defer editor.Process.Kill()
+
+	_, body := s.post(t, s.client(t), "/restore", url.Values{"path": {"~/Recipes/cake.md"}})
+	if !strings.Contains(body, "cake.md is back") || !strings.Contains(body, "Close it now") {
+		t.Error(body)
 	}
 }

@@ -60,7 +60,7 @@ func testAttacks(t *testing.T, tabFor func(*testing.T) browser) {
 		{"wizard, old tab", oldTabHidesKey},
 	} {
 		t.Run(attack.name, func(t *testing.T) {
-			c := &scene{t: t, service: s.service, port: newPort(t), browser: tabFor(t)}
+			c := &scene{t: t, service: s.standIn, port: newPort(t), browser: tabFor(t)}
 			c.startProcess()
 			attack.run(c)
 		})
@@ -120,7 +120,7 @@ func hasCookie(r *http.Request) bool    { return r.Header.Get("Cookie") != "" }
 type scene struct {
 	browser
 	t       *testing.T
-	service *service
+	service *standIn
 	port    *port
 	page    *Web
 	setup   *Standalone // see startSetup
@@ -128,7 +128,7 @@ type scene struct {
 
 // startProcess gives the port to the page of a new process.
 func (c *scene) startProcess() {
-	c.page = New(Config{Service: c.service, Port: c.port.number(), Log: zap.NewNop()})
+	c.page = New(Config{API: c.service, Port: c.port.number(), Log: zap.NewNop()})
 	c.port.giveTo(c.page.ServeHTTP)
 }
 

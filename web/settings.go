@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
 	"os"
@@ -14,11 +13,11 @@ import (
 	"sync"
 	"time"
 
+	"coffer/app"
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/internal/ignore"
-	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/setup"
 )
@@ -26,30 +25,13 @@ import (
 // sizeTime limits the time spent measuring folder sizes.
 const sizeTime = 2 * time.Second
 
-// settingsEdit applies a submitted form to m's configuration file.
-type settingsEdit func(r *http.Request, m *machine.Machine) error
-
-// edit returns a handler that calls fn to change the settings file. The handler then reloads the settings and redirects
-// to the given URL.
-//
-// fn must not change backup targets. That requires a security alert, which this handler does not send; see
-// [alertingFrontend].
-func (w *Web) edit(fn settingsEdit, next string) handler {
-	return func(rw http.ResponseWriter, r *http.Request) error {
-		ctx, cancel := context.WithTimeout(r.Context(), viewTimeout)
-		defer cancel()
-		m := w.config.Machine()
-		return w.do(func(r *http.Request) error { return w.reload(fn(r, m)) }, next)(rw, r.WithContext(ctx))
-	}
-}
-
 // reload makes the service reload its configuration after an edit, and returns an error if the configuration is
 // invalid. If the edit itself failed, as reported by err, reload just returns err.
 func (w *Web) reload(err error) error {
 	if err != nil {
 		return err
 	}
-	if now := w.config.Service.ReloadSettings(); now.Error != "" {
+	if now := w.config.ReloadSettings(); now.Error != "" {
 		return errors.New(now.Error)
 	}
 	return nil
@@ -80,7 +62,7 @@ func (w *Web) settings(*http.Request) (page, error) {
 	return page{Name: "settings", Title: "Settings", Body: map[string]any{
 		"File":     config.FolderName(m.File),
 		"Settings": u,
-		"Status":   w.config.Service.Status(),
+		"Status":   w.config.Status(),
 		"Metered":  !*u.Power.Metered,
 		"Alerted":  alerted,
 		"Rules":    rules,
@@ -100,7 +82,7 @@ func keyFlows(m *machine.Machine) []string {
 }
 
 // changeSettings updates the setting given by the "name" and "value" form fields.
-func changeSettings(r *http.Request, m *machine.Machine) error {
+func changeSettings(r *http.Request, _ *app.App, m *machine.Machine) error {
 	name, value := r.FormValue("name"), r.FormValue("value")
 	rule := slices.IndexFunc(config.KeepRules, func(k config.KeepRule) bool { return k.Name == value })
 	return config.Edit(m.File, func(u *config.User) {
@@ -122,13 +104,17 @@ func changeSettings(r *http.Request, m *machine.Machine) error {
 	})
 }
 
-func removeFolder(r *http.Request, m *machine.Machine) error {
-	return config.Remove(m.File, "folder", r.FormValue("folder"))
+func removeFolder(r *http.Request, a *app.App, m *machine.Machine) error {
+	f, err := namedFolder(r, m.Settings)
+	if err != nil {
+		return err
+	}
+	return a.RemoveFolder(r.Context(), m, f.Name)
 }
 
 // testNotify sends a test message on every notification channel.
 func (w *Web) testNotify(r *http.Request) (failed error) {
-	for _, d := range w.config.Service.TestNotify(r.Context()) {
+	for _, d := range w.config.TestNotify(r.Context()) {
 		if d.Error != "" {
 			failed = errors.Join(failed, errors.New(d.Channel+": "+d.Error))
 		}
@@ -194,51 +180,32 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 	}, err
 }
 
-// addFolders adds the selected folders to the backups. If they contain known applications, it also adds what those
-// need, such as database dumps; see [setup.WithApps]. It then shows any notes about the applications, or redirects to
-// the overview.
-func (w *Web) addFolders(rw http.ResponseWriter, r *http.Request) error {
+// addFolders adds the selected folders to the backups.
+func (w *Web) addFolders(r *http.Request, a *app.App, _ *machine.Machine) error {
 	if len(r.Form["path"]) == 0 {
 		return &pageError{http.StatusBadRequest, "No folder is selected.", advice.Say("Go back and tick at least one.")}
 	}
 
-	var notes problem.List
 	for _, path := range r.Form["path"] {
 		whole, err := config.Expand("/", path)
 		if err != nil {
 			return err
 		}
-		f, err := setup.NewFolder(whole)
-		if err != nil {
-			return err
-		}
-
-		m := w.config.Machine()
-		if err := m.Settings.Apart(whole); err != nil {
-			return err
-		}
-		all, more := setup.WithApps(r.Context(), m.Settings, f)
-		notes = append(notes, more...)
-		if len(all) == 0 {
+		err = a.AddFolder(r.Context(), w.config.Machine(), []string{whole}, new(app.AddOptions))
+		if errors.Is(err, app.ErrAlreadyAdded) {
 			continue // the user has clicked twice
 		}
-		if err := w.reload(config.Add(m.File, &config.User{Folders: all})); err != nil {
+		if err := w.reload(failure(err)); err != nil {
 			return err
 		}
-	}
-
-	if len(notes) > 0 {
-		w.render(rw, r, http.StatusOK, page{Name: "added", Title: "Folder added", Body: notes})
-	} else {
-		w.redirect(rw, r, "/?done=folder")
 	}
 	return nil
 }
 
-// acceptOmissions returns a settingsEdit that records the user's consent to leave a path out of the backups. The path
-// comes from the "path" form field. See [machine.Machine.AcceptOmissions].
-func acceptOmissions(cloudOnly bool) settingsEdit {
-	return func(r *http.Request, m *machine.Machine) error {
+// leaveOut returns the operation that accepts that the path in the "path" form field is not backed up. See
+// [app.App.LeaveOut].
+func leaveOut(cloudOnly bool) operation {
+	return func(r *http.Request, a *app.App, m *machine.Machine) error {
 		if r.FormValue("path") == "" {
 			return &pageError{http.StatusBadRequest, "No folder is selected.", nil}
 		}
@@ -247,31 +214,30 @@ func acceptOmissions(cloudOnly bool) settingsEdit {
 			return err
 		}
 
-		_, err = m.AcceptOmissions(path, cloudOnly)
+		_, err = a.LeaveOut(r.Context(), m, path, cloudOnly)
 		return err
 	}
 }
 
-// namedFolder returns the index in u.Folders of the folder selected in the form.
-func namedFolder(r *http.Request, u *config.User) (int, error) {
+// namedFolder returns the configured folder that the form selects.
+func namedFolder(r *http.Request, u *config.User) (config.Folder, error) {
 	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Name == r.FormValue("folder") })
 	if i < 0 {
-		return i, &pageError{http.StatusNotFound, "This folder is not backed up.", nil}
+		return config.Folder{}, &pageError{http.StatusNotFound, "This folder is not backed up.", nil}
 	}
-	return i, nil
+	return u.Folders[i], nil
 }
 
 // skipForm shows a folder's exclude patterns or, after invalid input, what the user typed.
 func (w *Web) skipForm(r *http.Request) (page, error) {
-	u := w.config.Machine().Settings
-	i, err := namedFolder(r, u)
+	f, err := namedFolder(r, w.config.Machine().Settings)
 	if err != nil {
 		return page{}, err
 	}
-	lines := cmp.Or(r.FormValue("patterns"), strings.Join(u.Folders[i].Exclude, "\n"))
-	body := map[string]any{"Folder": u.Folders[i].Name, "Lines": lines, "Rows": strings.Count(lines, "\n") + 5}
-	if u.Folders[i].OnDisk() {
-		body["Chooser"], err = listExclusions(r, u.Folders[i])
+	lines := cmp.Or(r.FormValue("patterns"), strings.Join(f.Exclude, "\n"))
+	body := map[string]any{"Folder": f.Name, "Lines": lines, "Rows": strings.Count(lines, "\n") + 5}
+	if f.OnDisk() {
+		body["Chooser"], err = listExclusions(r, f)
 	}
 	return page{Name: "skip", Title: "Leave files out", Body: body}, err
 }
@@ -321,27 +287,25 @@ func listExclusions(r *http.Request, source config.Folder) (*exclusionChooser, e
 // skipSubfolder excludes a subfolder from backups or includes it again, and redirects back to the subfolder list. The
 // "exclude" form field holds an exclude pattern to add, and the "include" field a pattern to remove.
 func (w *Web) skipSubfolder(rw http.ResponseWriter, r *http.Request) error {
-	change := func(r *http.Request, m *machine.Machine) error {
-		if _, err := namedFolder(r, m.Settings); err != nil {
+	change := func(r *http.Request, a *app.App, m *machine.Machine) error {
+		f, err := namedFolder(r, m.Settings)
+		if err != nil {
 			return err
 		}
 
+		undo := r.FormValue("exclude") == ""
 		pattern := cmp.Or(r.FormValue("exclude"), r.FormValue("include"))
-		return config.Edit(m.File, func(u *config.User) {
-			if i, err := namedFolder(r, u); err == nil {
-				others := slices.DeleteFunc(u.Folders[i].Exclude, func(p string) bool { return p == pattern })
-				u.Folders[i].Exclude = append(others, r.Form["exclude"]...)
-			}
-		})
+		_, err = a.ChangeSkipped(r.Context(), m, []string{pattern}, f.Name, undo)
+		return err
 	}
 
 	chooser := link("/folders/skip", "folder", r.FormValue("folder"), "path", r.FormValue("path"), "done", "saved")
-	return w.edit(change, chooser)(rw, r)
+	return w.operate(change, "Saved", chooser)(rw, r)
 }
 
-// skip replaces a folder's exclude patterns, rejecting any pattern that would have no effect.
-func skip(r *http.Request, m *machine.Machine) error {
-	i, err := namedFolder(r, m.Settings)
+// skip replaces a folder's exclude patterns with the lines of the "patterns" form field.
+func skip(r *http.Request, a *app.App, m *machine.Machine) error {
+	f, err := namedFolder(r, m.Settings)
 	if err != nil {
 		return err
 	}
@@ -352,19 +316,5 @@ func skip(r *http.Request, m *machine.Machine) error {
 			patterns = append(patterns, line)
 		}
 	}
-
-	if useless := ignore.Check(m.Settings.Folders[i].Path, patterns); len(useless) > 0 {
-		p := useless[0]
-		why := &pageError{http.StatusBadRequest, fmt.Sprintf("%q would have no effect: %s.", p.Pattern, p.Why), nil}
-		if p.Instead != "" {
-			why.Hint = advice.Sayf("Use %q.", p.Instead)
-		}
-		return why
-	}
-
-	return config.Edit(m.File, func(u *config.User) {
-		if i, err := namedFolder(r, u); err == nil {
-			u.Folders[i].Exclude = patterns
-		}
-	})
+	return a.ReplaceSkipped(r.Context(), m, patterns, f.Name)
 }

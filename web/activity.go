@@ -41,7 +41,7 @@ type activityLine struct {
 func (w *Web) activity(*http.Request) (page, error) {
 	var days [][]activityLine
 	n := 0
-	for _, e := range w.config.Service.Activity() {
+	for _, e := range w.config.Activity() {
 		l := describe(e, time.Now())
 		if len(days) == 0 || days[len(days)-1][0].Day != l.Day {
 			if n >= shownLines {

@@ -20,6 +20,9 @@
 // The random path prefix is called the root. Routes and [backupPath.Link] omit it, so templates must put {{root}}
 // before every URL except those of assets.
 //
+// The UI is a front end for package app, like the CLI, and changes files and settings only through its operations
+// (operation.go). serve.go has the entry points.
+//
 // A flow is an interactive dialogue, such as "target add", and is displayed by a [wizard]. [Standalone] serves the
 // setup flow before a configuration or service exists.
 package web
@@ -32,38 +35,18 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/daemon"
-	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/human"
-	"coffer/internal/notify"
-	"coffer/machine"
 	"coffer/machine/history"
+	"coffer/service"
 )
-
-// Service is the backend that the web UI controls. Tests fake it to render every state.
-type Service interface {
-	Machine() *machine.Machine                                          // with the current configuration
-	History(ctx context.Context, host string) (*history.History, error) // host "" is this machine
-	Status() daemon.Status
-	Activity() []daemon.Event
-	Subscribe(ctx context.Context) <-chan daemon.Event
-	Backup(ctx context.Context, q daemon.BackupRequest, fn func(daemon.Event)) ([]daemon.Event, error)
-	Pause(length time.Duration) // 0: until Resume
-	Resume()
-	Eject(ctx context.Context, target string) error
-	Note(daemon.Event)                   // adds an event, such as a restore
-	Alert(what string, hint advice.Hint) // see [daemon.Daemon.Alert]
-	ReloadSettings() daemon.Configured
-	TestNotify(ctx context.Context) []notify.Delivery
-}
 
 // Config configures the web UI.
 type Config struct {
-	Service                 // required
-	Port    int             // required
-	Stop    <-chan struct{} // closed when the service stops, which ends the event streams
-	Log     *zap.Logger     // required
+	service.API                 // required
+	Port        int             // required
+	Stop        <-chan struct{} // closed when the service stops, which ends the event streams
+	Log         *zap.Logger     // required
 
 	Flows []ask.Offer
 	User  int // the ID of the user of this process; root runs no flow
@@ -124,25 +107,25 @@ func (w *Web) routes() http.Handler {
 		"GET /restore/libheif":  w.heicCode,
 		"/restore/download":     w.download,
 		"POST /restore":         w.show(w.putBack),
-		"POST /restore/undo":    w.do(w.undo, "/restore?done=undone"),
+		"POST /restore/undo":    w.undo,
 		"GET /rewind":           w.showSlow(w.rewind),
 		"POST /rewind":          w.do(w.startRewind, "/rewind/result"),
 		"GET /rewind/result":    w.rewound,
 		"POST /rewind/undo":     w.do(w.undoRewind, "/rewind/result"),
 		"POST /dismiss":         w.do(w.dismiss, "/?done=dismissed"),
-		"POST /dismiss/folder":  w.edit(acceptOmissions(false), "/?done=saved"),
-		"POST /dismiss/cloud":   w.edit(acceptOmissions(true), "/?done=saved"),
+		"POST /dismiss/folder":  w.operate(leaveOut(false), "Saved", "/?done=saved"),
+		"POST /dismiss/cloud":   w.operate(leaveOut(true), "Saved", "/?done=saved"),
 		"GET /activity":         w.show(w.activity),
 		"GET /activity/changes": w.show(w.changes),
 		"GET /settings":         w.show(w.settings),
-		"POST /settings":        w.edit(changeSettings, "/settings?done=saved"),
+		"POST /settings":        w.operate(changeSettings, "Saved", "/settings?done=saved"),
 		"POST /notify":          w.do(w.testNotify, "/settings?done=told"),
 		"GET /folders/add":      w.show(w.chooseFolders),
-		"POST /folders/add":     w.addFolders,
+		"POST /folders/add":     w.operate(w.addFolders, "The folder will be backed up from now on", "/?done=folder"),
 		"GET /folders/skip":     w.show(w.skipForm),
-		"POST /folders/skip":    w.orShowForm(w.edit(skip, "/settings?done=saved"), w.skipForm),
+		"POST /folders/skip":    w.orShowForm(w.operate(skip, "Saved", "/settings?done=saved"), w.skipForm),
 		"POST /folders/choose":  w.skipSubfolder,
-		"POST /folders/remove":  w.edit(removeFolder, "/settings?done=stopped"),
+		"POST /folders/remove":  w.operate(removeFolder, "The folder is no longer backed up", "/settings?done=stopped"),
 		"POST /flow/start":      w.startFlow,
 		"GET /help":             w.show(help),
 		"GET /events":           w.events,

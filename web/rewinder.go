@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
+	"coffer/app"
 	"coffer/backup/report"
 	"coffer/daemon"
 	"coffer/internal/advice"
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -29,11 +32,12 @@ type rewindRun struct {
 	Running  bool
 	Progress report.Progress
 	Result   history.Restored
-	Failure  *pageError // why it did not start or finish
-	undoID   string     // from [history.LastRestore]; "" if the run has changed nothing
+	Warnings []ask.Message // other than those in Result.Gaps and Result.Notes
+	Failure  *pageError    // why it did not start or finish
+	undoID   string        // from [history.LastRestore]; "" if the run has changed nothing
 
 	Undone bool
-	Stayed []report.FileError // files that the undo did not change back
+	Stayed []report.Gap // files that the undo did not change back
 }
 
 // undoable reports whether run can still be undone, which requires that it changed files and is the machine's most
@@ -156,11 +160,10 @@ func (w *Web) startRewind(r *http.Request) error {
 
 	mode := r.FormValue("mode")
 	o := history.RestoreOptions{
-		Path:     folder.absolute(),
-		Missing:  mode == "missing",
-		Exact:    mode == "exact" || mode == "force",
-		Force:    mode == "force",
-		Progress: func(p report.Progress) { w.rewinder.update(func(run *rewindRun) { run.Progress = p }) },
+		Path:    folder.absolute(),
+		Missing: mode == "missing",
+		Exact:   mode == "exact" || mode == "force",
+		Force:   mode == "force",
 	}
 	if r.FormValue("path") == "" || (!o.Missing && !o.Exact) {
 		return &pageError{http.StatusBadRequest, "The request is missing a folder or a mode.", nil}
@@ -179,8 +182,6 @@ func (w *Web) startRewind(r *http.Request) error {
 		return err
 	}
 
-	// If the service stops halfway and the user repeats the rewind, one undo reverses both runs.
-	o.Command = fmt.Sprint("rewind ", o.Missing, b.ID, o.Path)
 	run := rewindRun{ID: rand.Text(), Folder: folder, Backup: b.ID, Time: b.Time, Missing: o.Missing}
 	return w.rewinder.start(run, func(ctx context.Context) { w.runRewind(ctx, h, o) })
 }
@@ -188,7 +189,16 @@ func (w *Web) startRewind(r *http.Request) error {
 func (w *Web) runRewind(ctx context.Context, h *history.History, o history.RestoreOptions) {
 	m := h.Machine
 	earlier := history.LastRestore(m)
-	result, err := h.Restore(ctx, o)
+
+	a, t := w.newApp()
+	a.NewMeter = func(string) app.Meter { return rewindMeter{w.rewinder} }
+	all, err := a.RestoreItems(ctx, h, []app.RestoreItem{{Path: o.Path}}, o)
+	err = failure(err)
+
+	var result history.Restored
+	if all != nil {
+		result = all.Restored[0]
+	}
 	latest := history.LastRestore(m)
 
 	// A run that continues an interrupted one adds to its record, so the ID stays the same.
@@ -198,6 +208,7 @@ func (w *Web) runRewind(ctx context.Context, h *history.History, o history.Resto
 	run := w.rewinder.update(func(run *rewindRun) {
 		run.Running = false
 		run.Result = result
+		run.Warnings = t.warnings(slices.Concat(result.Gaps, result.Notes)...)
 		if latest != earlier || resumed {
 			run.undoID = latest
 		}
@@ -210,6 +221,12 @@ func (w *Web) runRewind(ctx context.Context, h *history.History, o history.Resto
 	})
 	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: run.Summary()})
 }
+
+// rewindMeter passes the progress of a rewind on to its page.
+type rewindMeter struct{ *rewinder }
+
+func (m rewindMeter) Update(p report.Progress) { m.update(func(run *rewindRun) { run.Progress = p }) }
+func (rewindMeter) Stop()                      {}
 
 // explainBlocked returns the error to show when a rewind is blocked by something that has appeared since the preview,
 // such as a program with an open file.
@@ -270,14 +287,15 @@ func (w *Web) undoRewind(r *http.Request) error {
 			advice.Say("Only the last restore can be undone, and only once.")}
 	}
 
-	_, stayed, err := history.Undo(m, false)
-	if err != nil {
+	a, _ := w.newApp()
+	result, err := a.UndoRestore(m, false)
+	if result == nil {
 		return err
 	}
 	run = w.rewinder.update(func(last *rewindRun) {
 		if last.ID == run.ID {
 			last.Undone = true
-			last.Stayed = stayed
+			last.Stayed = result.Gaps
 		}
 	})
 	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: run.Summary()})

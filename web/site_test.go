@@ -35,7 +35,7 @@ import (
 // site is the page of a machine that backs up its home folder to the target "Backup". A stand-in plays the service.
 type site struct {
 	*Web
-	*service
+	*standIn
 	t   *testing.T
 	dir string
 	key seal.Key
@@ -93,7 +93,7 @@ func yesterday() time.Time {
 // emptySite makes a machine without backups.
 func emptySite(t *testing.T) *site {
 	t.Helper()
-	s := &site{t: t, dir: t.TempDir(), key: seal.NewKey(), service: newService()}
+	s := &site{t: t, dir: t.TempDir(), key: seal.NewKey(), standIn: newStandIn()}
 	t.Setenv("HOME", s.home(""))
 	m, err := setup.Create(t.Context(), filepath.Join(s.dir, "coffer.toml"), &config.User{
 		Host: "laptop", StateDir: filepath.Join(s.dir, "state"), CacheDir: filepath.Join(s.dir, "cache"),
@@ -111,7 +111,7 @@ func emptySite(t *testing.T) *site {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop
 	s.Web = New(Config{
-		Service: s.service, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop(),
+		API: s.standIn, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop(),
 		Flows: offers, User: ordinaryUser,
 	})
 	s.url = s.origin + s.access.root
@@ -201,8 +201,8 @@ func text(t *testing.T, resp *http.Response) string {
 	return string(b)
 }
 
-// service plays the daemon, in one of the states that state returns.
-type service struct {
+// standIn plays the service, in one of the states that state returns.
+type standIn struct {
 	machine atomic.Pointer[machine.Machine]
 
 	mu     sync.Mutex
@@ -214,9 +214,9 @@ type service struct {
 	ejectErr error
 }
 
-func newService() *service {
+func newStandIn() *standIn {
 	now := time.Now()
-	s := &service{status: state("ok", now)}
+	s := &standIn{status: state("ok", now)}
 	saved := func(n, sent int64, failed ...report.FileError) *report.Report {
 		return &report.Report{Statistics: report.Statistics{Changed: n, Uploaded: sent}, Failed: failed}
 	}
@@ -291,7 +291,7 @@ func state(name string, now time.Time) daemon.Status {
 	return st
 }
 
-func (s *service) set(name string) {
+func (s *standIn) set(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.status = state(name, time.Now())
@@ -300,31 +300,31 @@ func (s *service) set(name string) {
 	}
 }
 
-func (s *service) note(what string) {
+func (s *standIn) note(what string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.asked = append(s.asked, what)
 }
 
-func (s *service) Machine() *machine.Machine { return s.machine.Load() }
+func (s *standIn) Machine() *machine.Machine { return s.machine.Load() }
 
-func (s *service) History(ctx context.Context, host string) (*history.History, error) {
+func (s *standIn) History(ctx context.Context, host string) (*history.History, error) {
 	return history.Open(ctx, s.Machine(), history.From{Host: host, Wait: 10 * time.Second})
 }
 
-func (s *service) Status() daemon.Status {
+func (s *standIn) Status() daemon.Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.status
 }
 
-func (s *service) Activity() []daemon.Event {
+func (s *standIn) Activity() []daemon.Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.events
 }
 
-func (s *service) Subscribe(context.Context) <-chan daemon.Event {
+func (s *standIn) Subscribe(context.Context) <-chan daemon.Event {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sub := make(chan daemon.Event, 100)
@@ -332,30 +332,30 @@ func (s *service) Subscribe(context.Context) <-chan daemon.Event {
 	return sub
 }
 
-func (s *service) Backup(_ context.Context, q daemon.BackupRequest, fn func(daemon.Event)) ([]daemon.Event, error) {
+func (s *standIn) Backup(_ context.Context, q daemon.BackupRequest, fn func(daemon.Event)) ([]daemon.Event, error) {
 	s.note("backup")
 	fn(daemon.Event{Kind: daemon.Started})
 	return nil, nil
 }
 
-func (s *service) Pause(d time.Duration) { s.note("pause " + d.String()) }
+func (s *standIn) Pause(d time.Duration) { s.note("pause " + d.String()) }
 
-func (s *service) Resume() { s.note("resume") }
+func (s *standIn) Resume() { s.note("resume") }
 
-func (s *service) Eject(_ context.Context, name string) error {
+func (s *standIn) Eject(_ context.Context, name string) error {
 	s.note("eject " + name)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.ejectErr
 }
 
-func (s *service) Note(e daemon.Event) { s.note(e.Result) }
+func (s *standIn) Note(e daemon.Event) { s.note(e.Result) }
 
-func (s *service) Alert(what string, _ advice.Hint) { s.note(what) }
+func (s *standIn) Alert(what string, _ advice.Hint) { s.note(what) }
 
-func (s *service) TestNotify(context.Context) []notify.Delivery { s.note("test"); return nil }
+func (s *standIn) TestNotify(context.Context) []notify.Delivery { s.note("test"); return nil }
 
-func (s *service) ReloadSettings() daemon.Configured {
+func (s *standIn) ReloadSettings() daemon.Configured {
 	m := s.machine.Load()
 	u, err := config.LoadUser(m.File)
 	if err == nil {
