@@ -3,84 +3,60 @@ package main
 import (
 	"context"
 	"fmt"
-	"path"
+	"path/filepath"
 	"slices"
-	"time"
+	"strings"
 
 	"coffer/backup"
 	"coffer/backup/change"
 	"coffer/backup/choose"
-	"coffer/backup/report"
+	"coffer/backup/policy"
 	"coffer/backup/snapshot"
-	"coffer/internal/human"
 )
 
 // earlierState is the last backup of a folder before many of its files were deleted, encrypted or unmounted.
 type earlierState struct {
 	*snapshot.Snapshot
 	repo *backup.Repo
-	of   savedFolder
+	of   int    // the folder's index in [contents.saved]
 	text string // what has happened
 }
 
-// findEarlier checks the folders to be restored for ransomware, mass deletion and missing disks. For each affected
-// folder, it records the last good snapshot in c.earlier. The arguments must cover every snapshot on the backup disk,
-// whichever key encrypts it.
-func (c *contents) findEarlier(ctx context.Context, all []change.Tree, repos map[*snapshot.Snapshot]*backup.Repo) {
-	slices.SortFunc(all, func(a, b change.Tree) int { return snapshot.OldestFirst(a.Snapshot, b.Snapshot) })
-	for _, s := range c.saved {
-		now := s.repo.Tree(s.Snapshot)
-		lineage := slices.DeleteFunc(slices.Clone(all), func(t change.Tree) bool { return !s.Continues(t.Snapshot) })
-		earlier := change.Window(lineage, now, change.Lookback)
-		o := change.Options{
-			LeftOut:     func(name string, _ int64) bool { return s.part.Skips(name, true) },
-			MountsMayGo: len(s.Unmounted) == 0,
-		}
-
-		found, err := change.Encrypted(ctx, earlier, now, o)
-		what := human.Count(found.Encrypted, "file") + " were encrypted, perhaps by ransomware,"
-		if !found.LooksEncrypted() {
-			found, err = change.Deleted(ctx, earlier, now, o)
-			what = human.Count(found.Deletion().Deleted, "file") + " disappeared"
-		}
-		if err == nil && !found.LooksEncrypted() && !found.MostlyDeleted() {
-			found, err = withMissingDisks(ctx, lineage, now, o)
-			what = "A disk has been missing"
-		}
-		if err != nil {
-			c.addGap(report.Damage, fmt.Sprintf("Some earlier backups of %s cannot be read: %v.", s.Source, err))
-		}
-		for _, dir := range s.Unmounted {
-			if !found.HasUnreachable(dir) && !s.part.Skips(dir, true) {
-				c.addGap(report.NotMounted, fmt.Sprintf(
-					"The backup is missing files in %s because their disk was not mounted.", path.Join(s.Source, dir)))
-			}
-		}
-		if found.LooksEncrypted() || found.MostlyDeleted() || len(found.Unreachable) > 0 {
-			before := found.Before.Snapshot
-			text := fmt.Sprintf("%s in %s since %s.", what, s.Source, human.When(before.Time, time.Now()))
-			c.earlier = append(c.earlier, earlierState{Snapshot: before, repo: repos[before], of: s, text: text})
+// findEarlier checks the folder c.saved[i] for ransomware, mass deletion and missing disks, and records the snapshots
+// from before them in c.earlier. backups holds the trusted backups of its machine, oldest first.
+func (c *contents) findEarlier(ctx context.Context, i int, backups []choose.Backup) {
+	s := c.saved[i]
+	repos := make(map[*snapshot.Snapshot]*backup.Repo)
+	var complete []change.Tree
+	for _, b := range backups {
+		if b.Source == s.Source && !b.Incomplete && !b.Single {
+			repos[b.Snapshot] = repoOf(b)
+			complete = append(complete, repoOf(b).Tree(b.Snapshot))
 		}
 	}
-}
 
-// withMissingDisks returns the snapshot with the files of the first missing disk, and lists all the missing disks
-// whose latest copy is in it.
-func withMissingDisks(ctx context.Context, all []change.Tree, now change.Tree, o change.Options) (change.Finding, error) {
-	disks, err := change.Unmounted(ctx, all, now, o)
-	if len(disks) == 0 {
-		return change.Finding{}, err
+	found := policy.Inspect(ctx, s.part, policy.Source{
+		Chosen:   s.repo.Tree(s.Snapshot),
+		Complete: func() []change.Tree { return complete },
+		Name:     func(path string) string { return filepath.Join(s.Source, strings.TrimPrefix(path, s.part.Path)) },
+	})
+	if found.Err != nil {
+		c.addGap(fmt.Sprintf("Some earlier backups of %s cannot be read: %v.", s.Source, found.Err))
 	}
 
-	found := disks[0]
-	for _, other := range disks[1:] {
-		if other.Before.Snapshot == found.Before.Snapshot {
-			found.Unreachable = append(found.Unreachable, other.Unreachable...)
+	losses := found.MissingDisks()
+	if loss, ok := found.Suspicious(); ok {
+		losses = slices.Insert(losses, 0, loss)
+	}
+	for _, loss := range losses {
+		known := slices.IndexFunc(c.earlier, func(e earlierState) bool { return e.of == i && e.Snapshot == loss.Before })
+		switch {
+		case loss.Before == nil:
+			c.addGap(loss.Text)
+		case known >= 0:
+			c.earlier[known].text += " " + loss.Text
+		default:
+			c.earlier = append(c.earlier, earlierState{Snapshot: loss.Before, repo: repos[loss.Before], of: i, text: loss.Text})
 		}
 	}
-	return found, err
-}
-
-func (c *contents) addGap(kind report.GapKind, text string) {
-	c.gaps = append(c.gaps, choose.Gap{Gap: report.Gap{Kind: kind, Text: text}})
 }

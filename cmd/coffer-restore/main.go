@@ -14,14 +14,12 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/term"
 
-	"coffer/backup/choose"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/restore"
@@ -167,13 +165,13 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) error {
 		failed += unwritten
 	}
 
-	unwritten, err := restoreEarlier(ctx, all.earlier, to)
+	unwritten, err := restoreEarlier(ctx, all, to)
 	if err != nil {
 		return err
 	}
 	failed += unwritten
 
-	for _, text := range all.gapTexts() {
+	for _, text := range all.gaps {
 		say("! %s", text)
 	}
 	if err := restoreNewer(ctx, all, to); err != nil {
@@ -303,9 +301,17 @@ func crossesLink(root, dir string) bool {
 // restoreEarlier restores the snapshots from before a suspected ransomware attack or mass deletion. They go into a
 // separate "Earlier files" folder, because the owner may have encrypted or deleted the files on purpose. It returns
 // the number of files that it could not write.
-func restoreEarlier(ctx context.Context, all []earlierState, to string) (failed int, err error) {
-	for _, e := range all {
-		dir := e.of.extraCopyIn(filepath.Join(to, "Earlier files"))
+func restoreEarlier(ctx context.Context, all contents, to string) (failed int, err error) {
+	copies := make(map[int]int) // by folder
+	for _, e := range all.earlier {
+		// A folder has several earlier states if, for example, two disks went missing at different times.
+		root := filepath.Join(to, "Earlier files")
+		copies[e.of]++
+		if n := copies[e.of]; n > 1 {
+			root += fmt.Sprintf(" (%d)", n)
+		}
+
+		dir := all.saved[e.of].extraCopyIn(root)
 		result, err := e.repo.Restore(ctx, e.Snapshot, restore.Options{To: dir})
 		if err != nil {
 			return failed, fmt.Errorf("restoring the earlier files of %s: %w", e.Source, err)
@@ -322,20 +328,16 @@ func restoreEarlier(ctx context.Context, all []earlierState, to string) (failed 
 // snapshots in this program.
 func restoreNewer(ctx context.Context, all contents, to string) error {
 	for _, s := range all.saved {
-		i := slices.IndexFunc(all.gaps, func(g choose.Gap) bool {
-			return g.Kind == report.Newer && g.Path == s.part.Path && slices.Contains(s.all, g.Other)
-		})
-		if i < 0 {
+		later := s.newer
+		if later.Snapshot == nil {
 			continue
 		}
-
-		later := all.gaps[i].Other
 
 		// The gap comes from this path, so the later backup covers it.
 		name, _ := later.Inside(s.part.Path)
 		dir := s.extraCopyIn(filepath.Join(to, "Newer files"))
 		options := restore.Options{To: dir, Paths: []string{name}, Strip: true}
-		result, err := s.repo.Restore(ctx, later.Snapshot, options)
+		result, err := repoOf(later).Restore(ctx, later.Snapshot, options)
 		if err != nil {
 			return fmt.Errorf("restoring the newer files of %s: %w", s.Source, err)
 		}

@@ -16,6 +16,8 @@ import (
 	"coffer/backup"
 	"coffer/backup/backuptest"
 	"coffer/backup/change"
+	"coffer/backup/choose"
+	"coffer/backup/policy"
 	"coffer/backup/snapshot"
 	"coffer/keyring"
 	"coffer/seal"
@@ -93,9 +95,9 @@ func TestNamesakes(t *testing.T) {
 	}
 	state := t.TempDir()
 	old, heir := machine(t.TempDir()), machine(state)
-	if err := snapshot.Continue(state, save(old, "dear"), time.Time{}); err != nil {
-		t.Fatal(err)
-	}
+	last := save(old, "dear")
+	testfiles.Must(t, snapshot.Continue(state, last, time.Time{}))
+	heir.MarkRestored(last.Source, last.Order(), "")
 	save(heir, "dear Anna")
 	save(old, "dea")
 
@@ -164,35 +166,48 @@ func TestOlderKeys(t *testing.T) {
 	}
 	defer b.Close()
 	newer, err := backup.Open(backup.Config{Backend: b, Keys: seal.NewKey().Keys(seal.NewID()), StateDir: t.TempDir()})
-	model, _, e := newer.Backup(t.Context(), backup.BackupOptions{Source: "files", Path: t.TempDir(), Host: "vm"})
-	if err != nil || e != nil {
-		t.Fatal(err, e)
-	}
-	at := func(days ...int) (all []*snapshot.Snapshot) { // a negative day is an incomplete backup
-		for _, d := range days {
-			s := *model
-			s.Time, s.Incomplete = time.Date(2026, 1, max(d, -d), 0, 0, 0, 0, time.UTC), d < 0
-			all = append(all, &s)
+	testfiles.Must(t, err)
+	model, _, err := newer.Backup(t.Context(), backup.BackupOptions{Source: "files", Path: t.TempDir(), Host: "vm"})
+	testfiles.Must(t, err)
+
+	// The older repository is another handle to the same data, so that the model's directory can be read.
+	repos := []*backup.Repo{newer, {Catalog: newer.Catalog, Browser: newer.Browser}}
+	for want, days := range map[string][2][]int{
+		"vm old 5 ":            {nil, {1, 2, -5}}, // a negative day is an incomplete backup
+		"vm old 3 ":            {{-4}, {1, 3}},
+		"vm new 5 ":            {{4, -5}, {1, 3}},
+		"vm new 2 vm 2 old 9 ": {{2}, {1, 8, 9}},
+	} {
+		var all []policy.Backup
+		for age, repo := range repos {
+			for _, day := range days[age] {
+				s := *model
+				s.Time = time.Date(2026, 1, max(day, -day), 0, 0, 0, 0, time.UTC)
+				s.Incomplete = day < 0
+				all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: &s, Top: s.Path, Repo: repo}, KeyAge: age})
+			}
 		}
-		return all
-	}
-	for want, days := range map[string][2][]int{"old 5 ": {nil, {1, 2, -5}}, "old 3 ": {{-4}, {1, 3}}, "new 5 ": {{4, -5}, {1, 4}}, "new 2 old 9 ": {{2}, {1, 8, 9}}} {
+
+		var c contents
+		c.addMachines(t.Context(), all)
 		got := ""
-		for _, s := range addOlderKey(presentFolders(newer, at(days[0]...)),
-			presentFolders(new(backup.Repo), at(days[1]...))) {
-			got += map[bool]string{true: "new", false: "old"}[s.repo == newer] + s.Time.Format(" 2 ")
+		for _, s := range c.saved {
+			got += s.machine + map[bool]string{true: " new", false: " old"}[s.repo == newer] + s.Time.Format(" 2 ")
 		}
 		if got != want {
 			t.Errorf("%v: got %s, want %s", days, got, want)
+		}
+		if warned := strings.Contains(fmt.Sprint(c.gaps), "older key"); warned != (len(c.saved) > 1) {
+			t.Errorf("%v: the gaps are %q", days, c.gaps)
 		}
 	}
 }
 
 // A backup with an older key may be forged, so it never gets into the folder of a backup with a newer key.
 func TestSeparate(t *testing.T) {
-	newer, older := new(backup.Repo), new(backup.Repo)
-	of := func(repo *backup.Repo, source, path string) savedFolder {
-		return savedFolder{Snapshot: &snapshot.Snapshot{Host: "pc", Source: source, Path: path}, repo: repo,
+	const newer, older = 1, 2
+	of := func(lineage int, source, path string) savedFolder {
+		return savedFolder{Snapshot: &snapshot.Snapshot{Host: "pc", Source: source, Path: path}, lineage: lineage,
 			machine: "pc"}
 	}
 	list := []savedFolder{of(newer, "home", "/home"), of(newer, "dump", "/home/app"),
@@ -338,7 +353,7 @@ func TestLostFiles(t *testing.T) {
 	must(os.WriteFile(paper, []byte(keyring.PaperText(key)), 0o600))
 	out, _, _ := testuser.New(t).Run("coffer-restore", "-from", disk, "-paper-key", paper, to)
 	got, err := os.ReadFile(filepath.Join(to, "Earlier files", "vm", files, "album/3.jpg"))
-	if string(got) != "photo 3" || !strings.Contains(out, "! 12 files disappeared") {
+	if string(got) != "photo 3" || !strings.Contains(out, "! 12 files that "+files+" had") {
 		t.Errorf("got %q, %v after\n%s", got, err, out)
 	}
 }
@@ -559,7 +574,7 @@ func TestMissingDisk(t *testing.T) {
 	all, err = openBackups(t.Context(), b, newKey)
 	testfiles.Must(t, err)
 	err = new(restorer).restore(t.Context(), all, t.TempDir())
-	if gaps := strings.Join(all.gapTexts(), " "); err == nil || !strings.Contains(gaps, "not mounted") {
+	if gaps := strings.Join(all.gaps, " "); err == nil || !strings.Contains(gaps, "not mounted") {
 		t.Errorf("without the old backup: got %v and the warnings %q", err, gaps)
 	}
 }

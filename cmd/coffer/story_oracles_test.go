@@ -473,7 +473,8 @@ func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
 
 	lacksFiles := w.lacksBackupOn(d) || (w.accident && (w.missedVersions(d) || w.hadTwin))
 	neverRestored := w.partlyRecovered && strings.Contains(r.stdout, "your previous machine")
-	w.requireCause(r, hasDamage || lacksFiles || neverRestored || w.interrupted() || w.hasNested() || w.cardWasAway())
+	olderKey := len(w.papers) > 1 && strings.Contains(r.stdout, "has an older key")
+	w.requireCause(r, hasDamage || lacksFiles || neverRestored || olderKey || w.interrupted() || w.hasNested() || w.cardWasAway())
 	if r.status != exitOK {
 		return
 	}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -300,5 +301,59 @@ func TestVisitReportsDeletionWithReplacedKey(t *testing.T) {
 		"--target", old.path("target"), "--paper-key", old.path("key"))
 	if !strings.Contains(out, "12 files that ~/files had today") {
 		t.Errorf("the deletion is not reported:\n%s", out)
+	}
+}
+
+// From the same disk, the CLI, the web UI and coffer-restore restore the same files and report the same shortfalls.
+func TestThreeWaysToRestoreAgree(t *testing.T) {
+	need.Slow(t)
+	old := withPhotos(t)
+	old.losesAlbum()
+	old.write("files/letter", "dear")
+	old.run(exitOK, "backup")
+
+	// The video is in a pack of its own, of which the middle is destroyed.
+	old.write("files/video", string(noiseOf(1, 300_000)))
+	old.run(exitOK, "backup")
+	old.removeParity("target")
+	old.Sh(`dd if=/dev/zero of="$(ls -S target/repo/*/packs/*/* | head -1)" bs=100 seek=1500 count=1 conv=notrunc status=none`)
+	backups := []string{"--target", old.path("target"), "--paper-key", old.path("key")}
+
+	cli := newVisitor(t)
+	byCLI := cli.run(exitDamaged, append([]string{"restore", cli.path("files")}, backups...)...)
+	want := testfiles.Describe(t, cli.path("files"))
+	cli.hasFile("files/letter", "dear")
+	cli.lacksFile("files/video")
+
+	browser := newVisitor(t)
+	session := browser.types(append([]string{"web", "--print"}, backups...)...)
+	session.Answers(wasStolen, "n")
+	link := session.Reads(`http://coffer-\w+\.localhost:(\d+)/login#(\w+)\r\n`)
+	jar, err := cookiejar.New(nil)
+	testfiles.Must(t, err)
+	client := &http.Client{Jar: jar}
+	start, err := client.PostForm("http://127.0.0.1:"+link[1]+"/login", url.Values{"token": {link[2]}})
+	testfiles.Must(t, err)
+	defer start.Body.Close()
+	result, err := client.PostForm(start.Request.URL.String(), url.Values{"path": {"~/files"}})
+	testfiles.Must(t, err)
+	defer result.Body.Close()
+	byWeb, err := io.ReadAll(result.Body)
+	testfiles.Must(t, err)
+	testfiles.Same(t, testfiles.Describe(t, browser.path("files")), want)
+
+	heir := newVisitor(t)
+	byProgram, _, status := heir.Run("coffer-restore", "-from", old.path("target"), "-paper-key", old.path("key"), heir.path("out"))
+	restored, err := filepath.Glob(heir.path("out/*", old.path("files")))
+	if err != nil || len(restored) != 1 || status == 0 {
+		t.Fatalf("coffer-restore has exited with %d and written %q, %v:\n%s", status, restored, err, byProgram)
+	}
+	testfiles.Same(t, testfiles.Describe(t, restored[0]), want)
+
+	deleted := regexp.MustCompile(`12 files that ~/files had today \d\d:\d\d were deleted\.`)
+	for name, said := range map[string]string{"the CLI": byCLI, "the web UI": string(byWeb), "coffer-restore": byProgram} {
+		if !deleted.MatchString(said) || !strings.Contains(said, "files/video") {
+			t.Errorf("%s does not report the album and the video:\n%s", name, said)
+		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"coffer/backup"
+	"coffer/backup/policy"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/machine"
@@ -76,7 +77,7 @@ func Copy(
 			l.using = repo.ID
 		}
 	}
-	all := Copied{Doubtful: len(setAside(anyFolders, l))}
+	all := Copied{Doubtful: len(setAside(policy.AnyFolders, l))}
 
 	// Filter with the state of the destination's machine, which vouches for the copies. The source repositories may
 	// not know about a theft.

@@ -2,83 +2,32 @@ package history
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
 	"coffer/backup/change"
 	"coffer/backup/choose"
+	"coffer/backup/policy"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/human"
-	"coffer/upstream"
 )
 
-// deletionTime is how long deleting a folder may take. A snapshot made in that window contains only part of it.
-const deletionTime = time.Hour
-
-// check is the comparison of a folder with its states in the 30 days before its snapshot. It needs no local state, so
-// it also works on a new machine.
-type check struct {
-	encrypted change.Finding
-	deleted   change.Finding
-	unmounted []change.Finding // the files of disks that were not mounted
-	lastHour  change.Finding   // only if the whole folder was deleted afterwards
-	err       error            // some earlier states could not be read
-}
-
-// checkPart looks for signs of ransomware and for deleted files in the folder that p restores, by comparing the
-// chosen snapshot with earlier ones.
-func (h *History) checkPart(ctx context.Context, p Part) (c check) {
-	if !p.Entry.Dir() || p.Backup.Single {
-		return c
-	}
-	now := p.Repo().Tree(p.Backup)
-	all := h.trees(withoutOfflineCopies(h.backups()), p.Backup.Source)
-	earlier := change.Window(all, now, change.Lookback)
-
-	// Even if nothing has changed for a month, a disk may have been missing for longer.
-	previous := p.Backup
-	if len(earlier) > 0 {
-		previous = earlier[len(earlier)-1].Snapshot
-	}
-	excluded := h.leftOutOf(ctx, previous, p.Backup)
-	o := change.Options{
-		Folder:  p.Inside,
-		LeftOut: func(name string, size int64) bool { return p.Skips(name, true) || excluded(name, size) },
-
-		// A snapshot that is missing a mounted disk is marked partial. If it is not, the user has accepted the disk's
-		// absence.
-		MountsMayGo: !p.Backup.Partial,
-	}
-
-	var errs [4]error
-	c.encrypted, errs[0] = change.Encrypted(ctx, earlier, now, o)
-	c.deleted, errs[1] = change.Deleted(ctx, earlier, now, o)
-	if p.chosen.Deleted {
-		c.lastHour, errs[2] = change.Deleted(ctx, change.Window(earlier, now, deletionTime), now, o)
-	}
-
-	c.unmounted, errs[3] = change.Unmounted(ctx, all, now, o)
-
-	// Snapshots from 1.0.0-rc.1 do not record a missing disk, but the search for deletions usually comes across it.
-	if len(c.unmounted) == 0 && len(c.deleted.Unreachable) > 0 {
-		c.unmounted = []change.Finding{c.deleted}
-	}
-
-	// The cache need not have the old directories of an offline target.
-	readsCache := slices.ContainsFunc(earlier, func(t change.Tree) bool { return h.holder(t.Snapshot).Away })
-	for _, err := range errs {
-		if err != nil && !(readsCache && errors.Is(err, upstream.ErrUnavailable)) {
-			c.err = err
-		}
-	}
-	return c
+// inspect compares the snapshot chosen for p with earlier ones; see [policy.Inspect].
+func (h *History) inspect(ctx context.Context, p Part) policy.Inspection {
+	return policy.Inspect(ctx, p.chosen, policy.Source{
+		Chosen:   p.Repo().Tree(p.Backup),
+		Complete: func() []change.Tree { return h.trees(withoutOfflineCopies(h.backups()), p.Backup.Source) },
+		Name:     config.FolderName,
+		Cached:   func(t change.Tree) bool { return h.holder(t.Snapshot).Away },
+		Excluded: func(previous *snapshot.Snapshot) func(string, int64) bool {
+			return h.leftOutOf(ctx, previous, p.Backup)
+		},
+	})
 }
 
 // withoutOfflineCopies filters out redundant snapshots on offline targets. Such a snapshot is redundant if a
@@ -101,28 +50,13 @@ type Suggestion struct {
 	report.Gap
 }
 
-// suggest proposes restoring p from an earlier snapshot if the chosen one looks wrong. The signs are that many files
-// look encrypted or most files were deleted.
+// suggest proposes restoring p from an earlier snapshot if the chosen one looks wrong.
 func (h *History) suggest(p Part, o RestoreOptions) (s Suggestion, ok bool) {
-	var found change.Finding
-	switch c := p.check; {
-	case c.encrypted.LooksEncrypted():
-		found = c.encrypted
-		s.Gap = report.Gap{
-			Kind: report.Ransomware,
-			Text: found.Alert(config.FolderName(p.Path)).String(),
-			Hint: h.earlierHint("rewind to it", found, p, o, action.RestoreExact),
-		}
-	case c.deleted.MostlyDeleted():
-		found = c.deleted
-		s.Gap = h.deletedGap(found, p, o)
-	default:
+	loss, ok := p.check.Suspicious()
+	if !ok {
 		return s, false
 	}
-
-	s.Snapshot = found.Before.Snapshot
-	s.Offline = h.holder(s.Snapshot).Away
-	return s, true
+	return Suggestion{Snapshot: loss.Before, Offline: h.holder(loss.Before).Away, Gap: h.withRemedy(loss, p, o)}, true
 }
 
 // lesserFindings reports files that had already been deleted when the restored snapshots were made. It skips the
@@ -135,85 +69,64 @@ func (h *History) lesserFindings(parts []Part, o RestoreOptions, writes bool) (g
 	searching := !o.Unnamed && o.At.IsZero() && h.from.Until == ""
 	for _, p := range parts {
 		c := p.check
-		if c.err != nil {
+		if c.Err != nil {
 			notes = append(notes,
-				unreadable("Some earlier backups could not be checked for deleted or encrypted files", c.err))
+				unreadable("Some earlier backups could not be checked for deleted or encrypted files", c.Err))
 		}
 		if _, suggested := h.suggest(p, o); suggested {
 			continue
 		}
 
-		files := c.deleted.Visible
+		files := c.Deleted.Visible
 		shrunk := files.Deleted > files.Added
 		half := files.Deleted > 1 && 2*files.Deleted >= files.Total && p.Path == o.Path
 		switch {
 		case searching && (half || (shrunk && !writes)):
-			gaps = append(gaps, h.deletedGap(c.deleted, p, o))
-		case searching && c.lastHour.Visible.Deleted > 0:
-			gaps = append(gaps, h.deletedGap(c.lastHour, p, o))
-		case c.deleted.ManyDeleted():
-			notes = append(notes, h.deletedGap(c.deleted, p, o))
+			gaps = append(gaps, h.deletedGap(c.Deleted, p, o))
+		case searching && c.LastHour.Visible.Deleted > 0:
+			gaps = append(gaps, h.deletedGap(c.LastHour, p, o))
+		case c.Deleted.ManyDeleted():
+			notes = append(notes, h.deletedGap(c.Deleted, p, o))
 		}
 	}
 	return gaps, notes
 }
 
-// deletedGap builds a warning that the snapshot chosen for p lacks files because they had been deleted earlier. The
-// warning includes a hint on how to get them back.
+// deletedGap warns that the snapshot chosen for p lacks files because they had been deleted earlier.
 func (h *History) deletedGap(found change.Finding, p Part, o RestoreOptions) report.Gap {
-	files := found.Deletion().Deleted
-	verb, them := "were", "them"
-	if files == 1 {
-		verb, them = "was", "it"
-	}
-	return report.Gap{
-		Kind: report.Deleted,
-		Text: fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), config.FolderName(p.Path),
-			human.When(found.Before.Time, time.Now()), verb),
-		Hint: h.earlierHint("get "+them+" back", found, p, o, action.RestoreMissing),
-	}
+	return h.withRemedy(p.check.Deletion(found), p, o)
 }
 
 // unmountedGaps warns of each disk whose files the snapshot chosen for p lacks because the disk was not mounted.
 func (h *History) unmountedGaps(p Part, o RestoreOptions) (gaps []report.Gap) {
-	for _, found := range p.check.unmounted {
-		for _, missing := range found.Unreachable {
-			gaps = append(gaps, report.Gap{
-				Kind: report.NotMounted,
-				Text: fmt.Sprintf("This backup is missing %s in %s because their disk was not mounted.",
-					human.Count(missing.Files, "file"), config.FolderName(filepath.Join(Top(p.Backup), missing.Folder))),
-				Hint: h.earlierHint("get them back", found, p, o, action.RestoreMissing),
-			})
-		}
-	}
-
-	// For these disks, no snapshot with their files could be found.
-	for _, dir := range p.Backup.Unmounted {
-		affected := choose.Within(p.Inside, dir) || choose.Within(dir, p.Inside)
-		reported := slices.ContainsFunc(p.check.unmounted, func(f change.Finding) bool { return f.HasUnreachable(dir) })
-		if !affected || !p.Entry.Dir() || p.Skips(dir, true) || reported {
-			continue
-		}
-		gaps = append(gaps, report.Gap{
-			Kind: report.NotMounted,
-			Text: fmt.Sprintf("This backup is missing files in %s because their disk was not mounted.",
-				config.FolderName(filepath.Join(Top(p.Backup), dir))),
-			Hint: advice.Say("Look for them on that disk, or at a target that has older backups."),
-		})
+	for _, loss := range p.check.MissingDisks() {
+		gaps = append(gaps, h.withRemedy(loss, p, o))
 	}
 	return gaps
 }
 
-// earlierHint suggests the command that restores p's folder from the snapshot that precedes a detected deletion or
-// attack.
-func (h *History) earlierHint(
-	goal string, found change.Finding, p Part, o RestoreOptions, mode action.Action,
-) advice.Hint {
-	restore := h.restoreFrom(mode, o, p.Path, found.Before.Snapshot.ID)
-	if in := h.holder(found.Before.Snapshot); in.Away {
-		return advice.Do(fmt.Sprintf("Connect %q, then %s", in.Target.Name, goal), restore)
+// withRemedy returns the gap of loss, with the command that restores p's folder from the snapshot before the loss.
+func (h *History) withRemedy(loss policy.Loss, p Part, o RestoreOptions) report.Gap {
+	if loss.Before == nil {
+		loss.Hint = advice.Say("Look for them on that disk, or at a target that has older backups.")
+		return loss.Gap
 	}
-	return h.addTargetFirst(found.Before.Snapshot, advice.Do("To "+goal, restore))
+
+	goal, mode := "get them back", action.RestoreMissing
+	switch {
+	case loss.Kind == report.Ransomware:
+		goal, mode = "rewind to it", action.RestoreExact
+	case loss.Single:
+		goal = "get it back"
+	}
+
+	restore := h.restoreFrom(mode, o, p.Path, loss.Before.ID)
+	if in := h.holder(loss.Before); in.Away {
+		loss.Hint = advice.Do(fmt.Sprintf("Connect %q, then %s", in.Target.Name, goal), restore)
+	} else {
+		loss.Hint = h.addTargetFirst(loss.Before, advice.Do("To "+goal, restore))
+	}
+	return loss.Gap
 }
 
 // alertGaps warns if the snapshot being restored may be affected by an open ransomware alert. This supplements the
@@ -263,7 +176,7 @@ func (h *History) closeAlerts(parts []Part, o RestoreOptions, done Restored) err
 
 			// A file that an older snapshot lacks may have been saved later, and would still be encrypted.
 			complete := len(done.Failed) == 0 || h.isLastClean(p.Backup, alert)
-			return whole && complete && h.predates(p.Backup, alert) && !p.check.encrypted.LooksEncrypted()
+			return whole && complete && h.predates(p.Backup, alert) && !p.check.Encrypted.LooksEncrypted()
 		}
 		if !slices.ContainsFunc(parts, rewinds) {
 			continue

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/policy"
 	"coffer/backup/snapshot"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -63,7 +64,6 @@ func Gather(
 	t *machine.Target, repos []*machine.Repository, list func(*backup.Repo) ([]*snapshot.Snapshot, error),
 ) (*Listing, error) {
 	l := &Listing{Target: t, Repos: repos, repoOf: make(map[*snapshot.Snapshot]*machine.Repository)}
-	var complete []*snapshot.Snapshot
 	for _, r := range repos {
 		all, err := list(r.Repo)
 		if err != nil {
@@ -75,15 +75,10 @@ func Gather(
 		for _, s := range all {
 			l.Backups = append(l.Backups, s)
 			l.repoOf[s] = r
-			if !s.Incomplete {
-				complete = append(complete, s)
-			}
 		}
 	}
 
-	l.Backups = slices.DeleteFunc(l.Backups, func(s *snapshot.Snapshot) bool {
-		return s.Temporary() && l.completeOnlyElsewhere(s, complete)
-	})
+	l.Backups = snapshotsOf(policy.WithoutPremature(l.keyed()))
 	slices.SortFunc(l.Backups, snapshot.OldestFirst)
 	if len(l.Backups) == 0 && l.Problem != nil {
 		return nil, l.Problem
@@ -101,19 +96,21 @@ func (e *listError) Error() string { return e.repo.Name + ": " + e.err.Error() }
 
 func (e *listError) Unwrap() error { return e.err }
 
-// completeOnlyElsewhere reports whether s's folder has a complete snapshot in another repository but none in s's own.
-func (l *Listing) completeOnlyElsewhere(s *snapshot.Snapshot, complete []*snapshot.Snapshot) bool {
-	elsewhere := false
-	for _, other := range complete {
-		if !sameFolder(s, other) {
-			continue
-		}
-		if l.repoOf[other] == l.repoOf[s] {
-			return false
-		}
-		elsewhere = true
+// keyed returns l.Backups in the form that package policy uses.
+func (l *Listing) keyed() []policy.Backup {
+	all := make([]policy.Backup, len(l.Backups))
+	for i, s := range l.Backups {
+		repo := l.repoOf[s]
+		all[i] = policy.Backup{Backup: l.candidate(s), KeyAge: repo.Age, InUse: repo.ID == l.using}
 	}
-	return elsewhere
+	return all
+}
+
+func snapshotsOf(backups []policy.Backup) (all []*snapshot.Snapshot) {
+	for _, b := range backups {
+		all = append(all, b.Snapshot)
+	}
+	return all
 }
 
 // Join merges the listings of several targets into one, so that [Listing.Machines] can identify machines across
@@ -127,11 +124,6 @@ func Join(all []*Listing) *Listing {
 	}
 	slices.SortStableFunc(joined.Backups, snapshot.OldestFirst)
 	return joined
-}
-
-// sameFolder reports whether a and b are backups of the same folder of one machine, or of a machine and its successor.
-func sameFolder(a, b *snapshot.Snapshot) bool {
-	return a.Source == b.Source && (a.Continues(b) || b.Continues(a))
 }
 
 // Repo returns the repository that contains s, one of l.Backups.

@@ -1,49 +1,30 @@
 package history
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
+	"coffer/backup/policy"
 	"coffer/backup/snapshot"
 )
 
-// Machines splits l into one listing per machine. Machines with newer keys come first, and ties go to the most recent
-// backup.
-//
-// A machine and its replacement normally share a listing. The old machine is listed separately if it kept making
-// backups, or if it had a different host name, so that the user can still select that name.
+// Machines splits l into one listing per machine, in the order of [policy.Machines]. A replaced machine with a different
+// host name has a listing of its own, so that the user can still select that name.
 func (l *Listing) Machines() (found []*Listing) {
-	// The newest unassigned snapshot identifies the next machine.
-	all := l.Backups
-	for _, last := range slices.Backward(all) {
-		if slices.ContainsFunc(found, func(l *Listing) bool { return slices.Contains(l.Backups, last) }) {
-			continue
-		}
-		one := &Listing{Target: l.Target, Host: last.Host, repoOf: l.repoOf}
-		for _, s := range all {
-			if s.Host == last.Host && last.Continues(s) {
-				one.Backups = append(one.Backups, s)
-			}
-		}
-		found = append(found, one)
+	for _, own := range policy.Machines(l.keyed()) {
+		found = append(found, &Listing{
+			Target:  l.Target,
+			Backups: snapshotsOf(own),
+			Host:    own[0].Host,
+			OldKey:  policy.NewestKey(own) > 0,
+			repoOf:  l.repoOf,
+		})
 	}
-
-	// Rank machines by their newest key, because an attacker with an old key can invent a machine.
-	age := func(x *Listing) int {
-		byKeyAge := func(a, b *snapshot.Snapshot) int { return l.repoOf[a].Age - l.repoOf[b].Age }
-		withNewestKey := slices.MinFunc(x.Backups, byKeyAge)
-		return l.repoOf[withNewestKey].Age
-	}
-	slices.SortStableFunc(found, func(a, b *Listing) int {
-		return cmp.Or(age(a)-age(b), b.newest().Time.Compare(a.newest().Time))
-	})
 
 	// If several machines have one host name, only this machine keeps the short name.
 	own := l.Own()
 	for _, l := range found {
 		l.Name = l.Host
-		l.OldKey = age(l) > 0
 		if len(machinesNamed(found, l.Host)) > 1 && !slices.Contains(own, l.newest()) {
 			l.Name = LongName(l.newest())
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"coffer/backup"
+	"coffer/backup/policy"
 	"coffer/backup/snapshot"
 	"coffer/machine"
 	"coffer/seal"
@@ -77,7 +78,7 @@ func (h *History) recallOffline(ctx context.Context) {
 	for _, in := range h.all {
 		judged = append(judged, &Listing{Backups: slices.Clone(in.Backups), repoOf: in.repoOf, using: in.using})
 	}
-	setAside(overlap, judged...)
+	setAside(policy.Overlap, judged...)
 }
 
 // describeOffline returns what the local cache knows about the unreachable target t. If the cache cannot be opened,
