@@ -30,6 +30,7 @@ type savedFolder struct {
 	part    choose.Part
 	machine string // the name that the user sees; see numberCollidingMachines
 	lineage int    // equal for the folders whose snapshots were chosen together
+	keyAge  int    // see [policy.Backup]
 
 	newer choose.Backup // another snapshot with newer files of the folder, if there is one
 }
@@ -117,6 +118,9 @@ func (c *contents) addMachines(ctx context.Context, all []policy.Backup) {
 	trusted := len(c.saved)
 	for _, doubtful := range doubts {
 		c.addDoubtful(ctx, plain(doubtful))
+	}
+	for i, s := range c.saved {
+		c.saved[i].keyAge = all[slices.IndexFunc(all, func(b policy.Backup) bool { return b.Snapshot == s.Snapshot })].KeyAge
 	}
 	numberCollidingMachines(c.saved)
 
@@ -254,11 +258,15 @@ func topDir(s *snapshot.Snapshot) string {
 
 // numberCollidingMachines keeps conflicting backups in separate output directories by numbering their machine names, as
 // in "laptop 2". Among other things, this stops a backup forged with a stolen key from overwriting genuine files.
-// [savedFolder.collides] defines a conflict.
-func numberCollidingMachines(list []savedFolder) {
-	for i := range list {
-		s := &list[i]
+// Newer keys get the plain name. [savedFolder.collides] defines a conflict.
+func numberCollidingMachines(saved []savedFolder) {
+	var list []*savedFolder
+	for i := range saved {
+		list = append(list, &saved[i])
+	}
+	slices.SortStableFunc(list, func(a, b *savedFolder) int { return a.keyAge - b.keyAge })
 
+	for i, s := range list {
 		// The name becomes a folder. A forged name must not lead elsewhere with "/" or "..".
 		host := cmp.Or(strings.Trim(strings.ReplaceAll(s.machine, "/", "_"), "."), "_")
 		s.machine = host
@@ -270,8 +278,8 @@ func numberCollidingMachines(list []savedFolder) {
 
 // collides reports whether restoring both folders could wrongly mix their files. Folders in different machines' output
 // directories never collide. Within one such directory, two cases collide: equal source names, and overlapping paths
-// whose snapshots were not chosen together.
-func (s savedFolder) collides(other savedFolder) bool {
+// whose snapshots have different keys or were not chosen together.
+func (s *savedFolder) collides(other *savedFolder) bool {
 	if !strings.EqualFold(osfs.FitPath(other.machine), osfs.FitPath(s.machine)) {
 		return false
 	}
@@ -281,10 +289,10 @@ func (s savedFolder) collides(other savedFolder) bool {
 
 	ours, theirs := s.topWithSlash(), other.topWithSlash()
 	overlap := strings.HasPrefix(ours, theirs) || strings.HasPrefix(theirs, ours)
-	return overlap && other.lineage != s.lineage
+	return overlap && (other.lineage != s.lineage || other.keyAge != s.keyAge)
 }
 
 // topWithSlash returns the clean path of the top directory, which begins and ends with a slash.
-func (s savedFolder) topWithSlash() string {
+func (s *savedFolder) topWithSlash() string {
 	return strings.TrimSuffix(path.Clean("/"+s.TopDir()), "/") + "/"
 }

@@ -203,6 +203,36 @@ func TestOlderKeys(t *testing.T) {
 	}
 }
 
+// A thief with the old key can date a backup of an enclosing folder before the owner's last one. Its files must not be
+// mixed with the owner's.
+func TestForgedEnclosingFolder(t *testing.T) {
+	newer, _ := newRepository(t, t.TempDir())
+	older := &backup.Repo{Catalog: newer.Catalog, Browser: newer.Browser}
+	home := t.TempDir()
+	testfiles.Write(t, home, "docs/letter", "dear")
+
+	var all []policy.Backup
+	for _, b := range []struct {
+		repo   *backup.Repo
+		keyAge int
+		path   string
+	}{{older, 1, home}, {newer, 0, filepath.Join(home, "docs")}} {
+		s, _, err := newer.Backup(t.Context(), backup.BackupOptions{Source: b.path, Path: b.path, Host: "pc"})
+		testfiles.Must(t, err)
+		all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, Top: s.Path, Repo: b.repo}, KeyAge: b.keyAge})
+	}
+
+	var c contents
+	c.addMachines(t.Context(), all)
+	got := make(map[string]*backup.Repo)
+	for _, s := range c.saved {
+		got[s.machine] = s.repo
+	}
+	if len(c.saved) != 2 || got["pc"] != newer || got["pc 2"] != older {
+		t.Errorf("the folders are restored as %v", got)
+	}
+}
+
 // A backup with an older key may be forged, so it never gets into the folder of a backup with a newer key.
 func TestSeparate(t *testing.T) {
 	const newer, older = 1, 2
