@@ -16,6 +16,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/service"
+	"coffer/upstream"
 )
 
 // KeyGaps checks that the backup key can be loaded from the configured state directory, as the service requires. It
@@ -100,7 +101,11 @@ func (a *App) settingsGaps(ctx context.Context, u *config.User) []report.Gap {
 		if !hasClass(t.Target) {
 			continue
 		}
-		if _, err := machine.Probe(ctx, t.Backend()); err != nil && !errors.Is(err, machine.ErrCannotDelete) {
+		_, err := machine.Probe(ctx, t.Backend())
+		switch {
+		case errors.Is(err, upstream.ErrUnavailable):
+			gaps = append(gaps, gapOf(report.Failed, fmt.Errorf("the storage class of %q could not be tested: %w", t.Name, err)))
+		case err != nil && !errors.Is(err, machine.ErrCannotDelete):
 			err = fmt.Errorf("%q did not accept a test object of the storage class %q: %w", t.Name, t.StorageClass, err)
 			hint := errhint.Of(err).Or(advice.Do("Check storage_class", action.EditSettings))
 			gaps = append(gaps, report.Gap{Kind: report.Failed, Text: human.Sentence(err.Error()), Hint: hint})

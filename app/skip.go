@@ -82,7 +82,7 @@ func (a *App) ReplaceSkipped(ctx context.Context, m *machine.Machine, patterns [
 func noEffect(p ignore.IneffectivePattern) error {
 	err := Usagef(`"%s" would have no effect: %s`, p.Pattern, p.Why)
 	if p.Instead != "" {
-		return errhint.With(err, "use "+p.Instead)
+		return errhint.With(err, "Use this pattern instead: "+p.Instead)
 	}
 	return err
 }

@@ -95,7 +95,7 @@ func (c collector) Collect(ch chan<- prometheus.Metric) {
 		problems[p.Kind]++
 	}
 	for kind, n := range problems {
-		gauge("problems", "Problems that need attention.", prometheus.Labels{"kind": string(kind)}, float64(n))
+		gauge("problems", "Open problems.", prometheus.Labels{"kind": string(kind)}, float64(n))
 	}
 
 	directories, limited := 0, false

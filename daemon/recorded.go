@@ -39,7 +39,15 @@ func RecordedStatus(m *machine.Machine, others problem.List) Status {
 		st.Folders = append(st.Folders, status)
 	}
 
-	st.Problems = s.lasting(allProblems(&st, others), s.contents.Clock)
+	// The service's clock stands still, so it cannot tell how long a problem has lasted. Nothing retries a failure.
+	found := allProblems(&st, others)
+	for i, p := range found {
+		away := func(t TargetStatus) bool { return t.Name == p.Target && !t.Here && st.now.Sub(t.Seen) >= p.After }
+		if p.Kind == problem.Failing || (p.Kind == problem.Late && slices.ContainsFunc(st.Targets, away)) {
+			found[i].Transient = false
+		}
+	}
+	st.Problems = s.lasting(found, s.contents.Clock)
 	st.Headline = Verdict(&st)
 	return st
 }
@@ -82,7 +90,7 @@ type Attempt struct {
 // RecordBackup adds a to the state file, so that the status and a later service know of it. An unplugged disk does not
 // count as a failure.
 func RecordBackup(a Attempt) error {
-	if errors.Is(a.Err, disk.ErrNotMounted) {
+	if a.Target.Disk != "" && errors.Is(a.Err, disk.ErrNotMounted) {
 		return nil
 	}
 

@@ -23,8 +23,10 @@ import (
 	"coffer/backup/snapshot"
 	"coffer/daemon"
 	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/checkup"
 	"coffer/machine/sheet"
 	"coffer/seal"
 	"coffer/service/endpoint"
@@ -593,7 +595,8 @@ func TestNewKey(t *testing.T) {
 	since := time.Now()
 	c.Write("docs/letter", "only for the new key")
 	st := p.saved(since)
-	if len(st.Targets) != 1 || len(st.Problems) != 1 || !strings.Contains(st.Problems[0].Hint.String(), "s3 move") {
+	open := slices.DeleteFunc(st.Problems, func(p problem.Problem) bool { return p.Kind == checkup.KindDisk })
+	if len(st.Targets) != 1 || len(open) != 1 || !strings.Contains(open[0].Hint.String(), "s3 move") {
 		t.Errorf("%+v", st)
 	}
 	repo, err := backup.Open(c.repoConfig(keyring.Profile{Repository: before.RepositoryID()}))

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"coffer/backup/report"
@@ -124,6 +125,7 @@ type decline struct {
 	Entries uint64    `json:"entries"` // in Before
 	Summary Summary   `json:"summary"`
 	Back    bool      `json:"back,omitempty"` // the files have been restored
+	UndoID  string    `json:"undo,omitempty"` // of that restore, until a backup has seen the files
 }
 
 // absence is a directory whose files are no longer backed up because their disk is missing.
@@ -209,15 +211,17 @@ func (j Journal) GiveUpDisks(source string) (wasMissing bool, err error) {
 	return wasMissing, err
 }
 
-// Restored records that the files of a mass deletion have been restored, which ends its warning.
-func (j Journal) Restored(event Deletion) error {
-	return j.update(event.Source, func(r *Record) { r.markBack(event) })
+// Restored records that the files of a mass deletion have been restored, which ends its warning. undoID identifies that
+// restore for [Journal.Undone].
+func (j Journal) Restored(event Deletion, undoID string) error {
+	return j.update(event.Source, func(r *Record) { r.markBack(event, undoID) })
 }
 
-func (r *Record) markBack(event Deletion) {
+func (r *Record) markBack(event Deletion, undoID string) {
 	for i, d := range r.Declines {
 		if d.Before.ID == event.Before.ID && d.event(r.Source).Path == event.Path {
 			r.Declines[i].Back = true
+			r.Declines[i].UndoID = undoID
 		}
 	}
 }
@@ -233,12 +237,14 @@ func (j Journal) Rewound(source, undoID string) error {
 	})
 }
 
-// Undone reopens the ransomware alert that was closed by the restore with the given undoID, because undoing that
-// restore brings the encrypted files back. The next backup cannot be relied on to raise the alert again: if no backup
-// ran between the restore and the undo, it sees no change.
+// Undone reopens the ransomware alert and the mass deletions that were closed by the restore with the given undoID. The
+// next backup cannot be relied on to raise them again: if no backup ran between the restore and the undo, it sees no
+// change.
 func (j Journal) Undone(source, undoID string) error {
+	closed := func(d decline) bool { return d.UndoID != "" && d.UndoID == undoID }
+
 	// An undo must work on a full disk, where even the lock file may not fit.
-	if r, err := j.Read(source); err == nil && r.Rewind == nil {
+	if r, err := j.Read(source); err == nil && r.Rewind == nil && !slices.ContainsFunc(r.Declines, closed) {
 		return nil
 	}
 	return j.update(source, func(r *Record) {
@@ -246,6 +252,12 @@ func (j Journal) Undone(source, undoID string) error {
 			r.Alert = &r.Rewind.Alert
 			r.Dismissed = r.Rewind.Dismissed
 			r.Rewind = nil
+		}
+		for i, d := range r.Declines {
+			if closed(d) {
+				r.Declines[i].Back = false
+				r.Declines[i].UndoID = ""
+			}
 		}
 	})
 }

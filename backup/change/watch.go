@@ -389,8 +389,12 @@ func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []repo
 		return age > eventLife || (age > deletionSpan && !d.Summary.ManyDeleted())
 	})
 
+	// From now on, an undone restore shows as a new deletion.
+	for i := range r.Declines {
+		r.Declines[i].UndoID = ""
+	}
 	for _, event := range o.undone {
-		r.markBack(event)
+		r.markBack(event, "")
 	}
 
 	// Deletions that are part of an attack are undone by the rewind. Later ones are reported even if the alert is ignored.

@@ -71,6 +71,18 @@ func (c *Catalog) Rewind(ctx context.Context, t time.Time) ([]*Snapshot, error) 
 	return newestVersions(all), l.Err()
 }
 
+// NoteDamagedSnapshots lists the snapshots, and records those that are damaged. See [Memory.NoteDamage].
+func (c *Catalog) NoteDamagedSnapshots(ctx context.Context) error {
+	l, err := c.Listing(ctx)
+	if err != nil {
+		return err
+	}
+	for _, bad := range l.Damaged {
+		c.NoteDamage([]string{store.SnapshotDir + bad.Name.String()}, nil)
+	}
+	return nil
+}
+
 // Remembered returns the locally cached snapshots, oldest first, without contacting the backend. It skips deleted
 // snapshots and damaged cache entries.
 func (c *Catalog) Remembered(ctx context.Context) []*Snapshot {

@@ -22,6 +22,7 @@ import (
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/test/testsqlite"
 	"coffer/test/testssh"
 	"coffer/test/testuser"
@@ -1020,6 +1021,15 @@ func TestStatusWithoutService(t *testing.T) {
 	p.run(exitFailed, "status", "--json")
 	if took := time.Since(began); took > 10*time.Second {
 		t.Errorf("status took %v", took)
+	}
+
+	// Nothing retries a backup that has failed, so the status says so at once.
+	p.write("letter", "dear")
+	p.run(exitOK, "backup")
+	testfiles.Must(t, os.Rename(p.path("target"), p.path("elsewhere")))
+	p.run(exitTemporary, "backup")
+	if got := p.run(exitFailed, "status"); !strings.Contains(got, `Nothing has reached "target"`) {
+		t.Errorf("after a failed backup: %s", got)
 	}
 }
 

@@ -105,6 +105,13 @@ func (l *List) add(kind Kind, severity Severity, hint advice.Hint, text string) 
 	*l = append(*l, Problem{Kind: kind, Severity: severity, Text: human.Sentence(text), Hint: hint})
 }
 
+// About makes subject part of the ID of the problem that was added last. A check that can report several problems of
+// one kind uses it so that each keeps its ID when another is solved.
+func (l List) About(subject string) {
+	last := &l[len(l)-1]
+	last.ID = string(last.Kind) + ":" + subject
+}
+
 // Split separates the problems from the checks that have passed.
 func (l List) Split() (open, passed List) {
 	for _, p := range l {

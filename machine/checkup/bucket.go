@@ -27,6 +27,7 @@ func Bucket(ctx context.Context, t *machine.Target) problem.List {
 	versioned, rules, err := bucketSettings(ctx, t)
 	if err != nil {
 		f.Warn(KindBucket, advice.Do("Try again", action.ShowFullStatus), "the settings of %q could not be read: %v", t.Name, err)
+		f.About("unread")
 		f[0].Timing = problem.Timing{Transient: true, After: 3 * day, Once: true}
 		return f
 	}
@@ -35,25 +36,32 @@ func Bucket(ctx context.Context, t *machine.Target) problem.List {
 	case versioned && rules == nil:
 		f.Warn(KindBucket, advice.Say("coffer cannot see whether such a rule exists.").Then(addVersionRule(t)),
 			"%q keeps old versions, so deleted backups are billed until a lifecycle rule removes them", t.Name)
+		f.About("versions")
 	case versioned && !rules.ExpiresVersions:
 		f.Warn(KindBucket, addVersionRule(t), "%q keeps old versions forever, so deleting backups frees no space", t.Name)
+		f.About("versions")
 	}
 	if rules == nil {
 		return f
 	}
 
-	instant := advice.Say("Remove that rule at the provider, or switch it to a class with instant access.")
+	// The service looks only once a day.
+	recheck := advice.Do("Then check again", action.ShowFullStatus)
+	instant := advice.Say("Remove that rule at the provider, or switch it to a class with instant access.").Then(recheck)
 	if rules.Deletes {
 		err := fmt.Errorf("a lifecycle rule deletes objects at %q by age, which destroys new backups, too", t.Name)
-		f.Fail(KindBucket, err, advice.Say("Remove that rule at the provider. coffer deletes old backups itself."))
+		f.Fail(KindBucket, err, advice.Say("Remove that rule at the provider. coffer deletes old backups itself.").Then(recheck))
+		f.About("deletes")
 	}
 	if rules.Archive != "" {
 		err := fmt.Errorf("a lifecycle rule moves the backups at %q to %s, from which coffer cannot restore",
 			t.Name, rules.Archive)
 		f.Fail(KindBucket, err, instant)
+		f.About("archives")
 	}
 	if rules.ArchivesVersions {
 		f.Warn(KindBucket, instant, "a lifecycle rule archives old versions at %q, so coffer could not undo an attack", t.Name)
+		f.About("archives versions")
 	}
 	return f
 }

@@ -108,7 +108,7 @@ func damage(t *machine.Target) problem.List {
 		return nil
 	}
 
-	hint := advice.Do("Repair them", action.Repair)
+	hint := advice.Do("Save the files again that you still have", action.BackUp).Do("Then repair the backups", action.Repair)
 	if t.URL == "" {
 		hint = hint.Do("The disk may be failing, so replace it. Add the new one", action.AddTarget)
 	}
@@ -184,6 +184,7 @@ func removedSettings(m *machine.Machine) (found problem.List) {
 			fix = "Rename it to " + renamed
 		}
 		found.Warn(KindObsolete, advice.Do(fix, action.EditSettings), "the setting %s no longer exists and is ignored", name)
+		found.About(name)
 	}
 	return found
 }
@@ -193,6 +194,7 @@ func undumped(ctx context.Context, m *machine.Machine) (found problem.List) {
 	for _, s := range apps.Undumped(ctx, m.Settings) {
 		found.Warn(problem.Database, advice.Do("Save a dump", action.AddFolder.For(s.Dir).KeepSudo()),
 			"%s is a %s server. Copies of its files may not work", config.FolderName(s.Dir), s.Name)
+		found.About(s.Dir)
 	}
 	return found
 }

@@ -160,6 +160,16 @@ func TestProblemsComeAndGo(t *testing.T) {
 			(*home).deleteAlbum,
 			func(h *home) { h.restore(h.Deletions()[0].Before.ID, history.RestoreOptions{Missing: true}) },
 		},
+		"the restore of deleted files is undone": {problem.MassDeletion, problem.Warning,
+			func(h *home) {
+				h.deleteAlbum()
+				testfiles.Write(h.t, h.dir, "home/album/0.txt", "a new page")
+				h.restore(h.Deletions()[0].Before.ID, history.RestoreOptions{Exact: true})
+				_, _, err := history.Undo(h.Machine, false)
+				testfiles.Must(h.t, err)
+			},
+			func(h *home) { h.restore(h.Deletions()[0].Before.ID, history.RestoreOptions{}) },
+		},
 		"deleted files come back from the trash": {problem.MassDeletion, problem.Warning,
 			(*home).deleteAlbum,
 			func(h *home) {
@@ -189,6 +199,20 @@ func TestProblemsComeAndGo(t *testing.T) {
 			func(h *home) {
 				h.backUp()
 				h.repair()
+			},
+		},
+		"a restore meets a damaged snapshot": {problem.Damage, problem.Error,
+			func(h *home) {
+				h.saveAlbum()
+				testuser.Shell(h.t, h.path("disk"), `rm -r repo/*/parity; echo damage > "$(ls repo/*/snapshots/* | head -1)"`)
+				testfiles.Must(h.t, os.RemoveAll(h.Settings.CacheDir))
+				h.reopen()
+				h.restore("", history.RestoreOptions{To: h.path("out")})
+			},
+			func(h *home) {
+				_, err := h.repo().Repair(h.t.Context(), maintenance.RepairOptions{GiveUp: true})
+				testfiles.Must(h.t, err)
+				h.check(maintenance.CheckOptions{})
 			},
 		},
 		"backups disappear": {problem.BackupsDeleted, problem.Error,

@@ -2,11 +2,14 @@ package history
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
+
+	"go.uber.org/zap"
 
 	"coffer/backup/choose"
 	"coffer/backup/report"
@@ -153,4 +156,18 @@ func (h *History) repairNotes(began time.Time) (notes []report.Gap) {
 		}
 	}
 	return notes
+}
+
+// noteDamagedSnapshots records the snapshots that [Open] could not read, so that the status reports them.
+func (h *History) noteDamagedSnapshots(ctx context.Context) {
+	for _, in := range h.all {
+		if !errors.Is(in.Problem, snapshot.ErrBadSnapshot) {
+			continue
+		}
+		for _, r := range in.Repos {
+			if err := r.NoteDamagedSnapshots(ctx); err != nil {
+				h.Machine.Log.Warn("cannot record the damaged snapshots", zap.Error(err))
+			}
+		}
+	}
 }

@@ -203,7 +203,7 @@ func (h *History) closeDeletions(parts []Part, o RestoreOptions, done Restored) 
 		if !slices.ContainsFunc(parts, restores) {
 			continue
 		}
-		if err := h.Machine.Journal().Restored(event); err != nil {
+		if err := h.Machine.Journal().Restored(event, LastRestore(h.Machine)); err != nil {
 			return fmt.Errorf("ending the warning about deleted files: %w", err)
 		}
 	}

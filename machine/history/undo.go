@@ -74,7 +74,7 @@ func Undo(m *machine.Machine, force bool) (back []string, stay []report.FileErro
 	// This comes last so that a full disk cannot prevent the undo.
 	for _, f := range m.Settings.Folders {
 		if reopenErr := m.Journal().Undone(f.Name, id); reopenErr != nil {
-			err = errors.Join(err, fmt.Errorf("reopening the ransomware alert: %w", reopenErr))
+			err = errors.Join(err, fmt.Errorf("reopening the warnings that the restore had ended: %w", reopenErr))
 		}
 	}
 	return back, r.Failed, err

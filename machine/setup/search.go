@@ -258,7 +258,7 @@ func (r *Recovery) targetGaps(m *machine.Machine, last *snapshot.Snapshot) (gaps
 				Kind: report.ReplacedKey,
 				Text: fmt.Sprintf("%q has backups that your key does not open. A computer that is also called %q started them %s.",
 					p.Name, last.Host, human.When(p.profile.Created, time.Now())),
-				Hint: advice.Say("If they are someone else's, you have all your backups.").Then(useNewKey),
+				Hint: useNewKey.Say("If they are someone else's, you have all your backups."),
 			})
 		}
 	}
