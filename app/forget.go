@@ -144,6 +144,9 @@ func (a *App) forgetAt(
 	if f.FreeNow && !f.DryRun {
 		freed, err := a.pruneNow(ctx, t, repos)
 		r.Freed += freed.deleted
+		if _, renewErr := t.Immutability().Renew(ctx); renewErr != nil {
+			err = errors.Join(err, renewErr)
+		}
 		if err != nil {
 			return r, err
 		}

@@ -9,12 +9,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
+	"coffer/internal/human"
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/seal"
@@ -71,7 +73,7 @@ func (a *App) offerLock(ctx context.Context, t *machine.Target, asks bool) error
 		return nil
 	}
 	yes, err := a.yes(ctx, fmt.Sprintf("Protect these backups from malware?\n"+
-		"%q can lock each backup for %d days. During that time nobody can delete it, not even you, and you pay for its space.",
+		"%q can lock each backup for %d days. During that time the provider refuses to delete it, even for you, and you pay for its space.",
 		t.Name, defaultLockDays))
 	if err != nil || !yes {
 		return err
@@ -133,12 +135,13 @@ func (a *App) LockTarget(ctx context.Context, m *machine.Machine, name string, d
 // lockAll applies the configured object lock to a bucket's existing backups.
 func (a *App) lockAll(ctx context.Context, t *machine.Target) error {
 	a.working("Locking your backups")
-	if err := t.Immutability().LockAll(ctx); err != nil {
-		err = fmt.Errorf("only new backups are locked: %w", t.Explain(err))
+	until, err := t.Immutability().Renew(ctx)
+	if err != nil {
+		err = fmt.Errorf("not all backups are locked: %w", t.Explain(err))
 		return errhint.Do(err, "Try again", action.LockTarget.For(t.Name, strconv.Itoa(t.Lock.Days)))
 	}
-	a.Done("The backups on %q are locked for %d days. coffer renews the lock as long as it keeps them.",
-		t.Name, t.Lock.Days)
+	a.Done("The backups on %q are locked until %s. The service renews the lock as long as it keeps them.",
+		t.Name, human.Day(until, time.Now()))
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +24,9 @@ func (a *App) LoadDump(
 ) error {
 	server, path, err := dumpAt(m.Settings, path)
 	if err != nil {
+		return err
+	}
+	if err := a.requireApproved(m.Settings, path, yes); err != nil {
 		return err
 	}
 
@@ -108,6 +112,20 @@ func (a *App) identifyServer(ctx context.Context, server apps.Server, yes bool) 
 		a.warn("The dump is from another server, in %s.", server.Dir)
 	}
 	return name, nil
+}
+
+// requireApproved returns an error if the command of the dump at path came from a stolen machine and has not been
+// approved. A read-only session has no settings to edit, so it asks in [App.identifyServer] instead.
+func (a *App) requireApproved(u *config.User, path string, yes bool) error {
+	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Path == path })
+	switch err := u.Folders[i].CheckApproved(); {
+	case err == nil, a.visiting && !yes:
+		return nil
+	case a.visiting:
+		return errhint.With(errors.New("the command that reaches the server may be forged"), "To read it first, omit --yes.")
+	default:
+		return errhint.Advise(fmt.Errorf("you have not approved the command of %s", u.Folders[i].Name), errhint.Of(err))
+	}
 }
 
 // confirmLoad returns an error unless the user agrees.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"coffer/backup/osfs"
@@ -20,6 +21,7 @@ import (
 	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/apps"
+	"coffer/machine/checkup"
 	"coffer/machine/history"
 	"coffer/service"
 )
@@ -93,7 +95,10 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *search) 
 	if err := recordUsedPage(m, f, used); err != nil {
 		return nil, err
 	}
-	back, err := a.putBack(ctx, m, f, s.Unused)
+	if err := a.reviewCommands(ctx, m, f, s); err != nil {
+		return nil, err
+	}
+	back, err := a.putBack(ctx, m, f, s)
 	if err != nil {
 		a.tell(ask.Warning, "Not all files are back.",
 			advice.Do("To continue", action.Recover).
@@ -119,6 +124,8 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *search) 
 	}
 	answer, failed := a.resumeAfterRecovery(ctx, m, f, s)
 
+	a.tellProblems(checkup.Unapproved(m))
+
 	gaps := slices.Concat(s.gaps(), back.gaps)
 	if back.folders == 0 {
 		gaps = append(gaps, s.Unread...)
@@ -126,6 +133,57 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *search) 
 	err = errors.Join(failed, a.concludeRecovery(back, gaps))
 	a.adviseOnTheft(m, f, s)
 	return &RecoverResult{Outcome: outcomeAfter(err), Installation: answer}, err
+}
+
+// reviewCommands lists the commands in the recovered settings. If they are off because of a theft, it asks the user to
+// approve them. Nothing but that answer turns them on.
+func (a *App) reviewCommands(ctx context.Context, m *machine.Machine, f *RecoverOptions, s *search) error {
+	list := strings.Join(commandsIn(m.Settings), "\n")
+	if list == "" {
+		return nil
+	}
+	if len(checkup.Unapproved(m)) == 0 || !f.asks {
+		a.say("Your settings contain these commands:")
+		for line := range strings.SplitSeq(list, "\n") {
+			a.detail("%s", line)
+		}
+		return nil
+	}
+
+	approved, err := a.sure(ctx, "Are all of these commands yours?\n"+
+		"They come from the settings of the stolen computer, and would run on this one.\n"+list)
+	if approved {
+		s.ApproveCommands()
+	}
+	return err
+}
+
+// commandsIn describes each command that u makes coffer run, in one line. Quoting keeps a forged command from hiding
+// behind control characters.
+func commandsIn(u *config.User) (lines []string) {
+	for _, f := range u.Folders {
+		source := human.Line(f.Name)
+		if f.User != "" {
+			source += fmt.Sprintf(", as %q", f.User)
+		}
+		if f.Before != "" {
+			lines = append(lines, fmt.Sprintf("Before %s: %q", source, f.Before))
+		}
+		if len(f.Command) > 0 {
+			lines = append(lines, fmt.Sprintf("For %s: %q", source, f.Command))
+		}
+		if f.After != "" {
+			lines = append(lines, fmt.Sprintf("After %s: %q", source, f.After))
+		}
+	}
+
+	// The options are not shown, because they may contain a password.
+	for _, t := range u.Targets {
+		if at, _ := t.Location(); at.HasOptions() {
+			lines = append(lines, fmt.Sprintf("For the target %q: rclone with options, which can start any program", t.Name))
+		}
+	}
+	return lines
 }
 
 // adviseOnTheft warns at the end of a recovery if an attacker still has the current backup key. A non-interactive recovery
@@ -288,17 +346,16 @@ type filesBack struct {
 // putBack restores all folders to their original locations, unless the user declines. For buckets and command output,
 // it only prints instructions. If a folder fails, putBack records the failure in the result and continues. It stops
 // early only on cancellation or an unreachable target, after which the recovery can be rerun.
-//
-// The last argument lists the targets that will not be in the new configuration.
-func (a *App) putBack(
-	ctx context.Context, m *machine.Machine, f *RecoverOptions, unused []config.Target,
-) (filesBack, error) {
+func (a *App) putBack(ctx context.Context, m *machine.Machine, f *RecoverOptions, s *search) (filesBack, error) {
 	if f.NoFiles {
 		return filesBack{postponed: true}, nil
 	}
 
 	var from history.From
-	for _, t := range unused {
+	if !s.stolen.IsZero() {
+		from.Target = m.Targets()[0].Name
+	}
+	for _, t := range s.Unused {
 		from.Unused = append(from.Unused, t.Name)
 	}
 	h, err := history.Open(ctx, m, from)

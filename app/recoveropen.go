@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -137,6 +138,9 @@ func (a *App) openBackups(ctx context.Context, f *RecoverOptions, s *search, fou
 		if err := a.confirmAddresses(ctx, f, s, settings, found.fromVault); err != nil {
 			return err
 		}
+		if err := a.chooseTrusted(ctx, f, s, settings, found.keys); err != nil {
+			return err
+		}
 	}
 	if err := a.openRecovery(ctx, f, s, settings, found.keys); err != nil {
 		return err
@@ -149,7 +153,44 @@ func (a *App) openBackups(ctx context.Context, f *RecoverOptions, s *search, fou
 	}
 	if !s.stolen.IsZero() {
 		a.note("Backups that were stored after %s are ignored.", shownTime(s.stolen))
+		a.note("Files and settings come only from %q.", settings.Targets[0].Name)
 	}
+	return nil
+}
+
+// chooseTrusted moves the one target that a recovery after a theft will use to the front of settings. Unless the user
+// has named it already, it asks which of the targets that the keys open it should be. If nobody can be asked, it takes
+// the first of them.
+func (a *App) chooseTrusted(
+	ctx context.Context, f *RecoverOptions, s *search, settings *config.User, keys []seal.Key,
+) error {
+	if f.Target != "" || f.foundTarget != nil || len(settings.Targets) == 1 {
+		return nil
+	}
+
+	var choices []ask.Choice
+	for i, t := range settings.Targets {
+		if _, err := a.lookAsOf(ctx, t, s.stolen, keys...); err == nil {
+			address := config.HideOptions(cmp.Or(t.URL, t.Dir()))
+			choices = append(choices, ask.Choice{Value: strconv.Itoa(i), Name: t.Name, Detail: address})
+		}
+	}
+	if len(choices) == 0 {
+		return nil // opening the first target reports why
+	}
+
+	value := choices[0].Value
+	if f.asks && len(choices) > 1 {
+		var err error
+		value, err = a.pick(ctx, "Which backups can you trust?",
+			"Choose a disk that the thief never had, or a locked bucket. coffer uses no other backups.", choices...)
+		if err != nil {
+			return err
+		}
+	}
+	i, _ := strconv.Atoi(value) // it is one of the choices
+	all := settings.Targets
+	settings.Targets = slices.Concat(all[i:i+1], all[:i], all[i+1:])
 	return nil
 }
 
@@ -473,6 +514,11 @@ func (a *App) lookAtNamed(ctx context.Context, target config.Target, keys ...sea
 // lookAt reads the files on target that are readable without a key. If keys are given, it also checks that they
 // unlock the backups. For a disk or folder, errors about missing backups or permissions come with advice.
 func (a *App) lookAt(ctx context.Context, target config.Target, keys ...seal.Key) (keyring.Public, error) {
+	return a.lookAsOf(ctx, target, a.rewind, keys...)
+}
+
+// lookAsOf implements [App.lookAt]. Unless at is zero, it reads a versioned bucket as it was at that time.
+func (a *App) lookAsOf(ctx context.Context, target config.Target, at time.Time, keys ...seal.Key) (keyring.Public, error) {
 	// The files of the access key have relative paths.
 	whole, err := (&config.User{Targets: []config.Target{target}}).Completed(filepath.Dir(a.ConfigFile))
 	if err != nil {
@@ -480,7 +526,7 @@ func (a *App) lookAt(ctx context.Context, target config.Target, keys ...seal.Key
 	}
 
 	// If the bucket does not say whether it has versions, Look reports the cause, or the recovery does.
-	t, _ := setup.Rewound(ctx, whole.Targets[0], a.rewind)
+	t, _ := setup.Rewound(ctx, whole.Targets[0], at)
 	public, err := setup.Look(ctx, t, keys...)
 	switch {
 	case t.URL != "":

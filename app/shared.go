@@ -53,7 +53,7 @@ func (a *App) warnOfSharedCard(t *machine.Target) {
 // findAt returns all targets on the disk, bucket or server that t points to. It fails only if that storage is
 // unreachable; other errors are ignored because opening t later reports them more clearly.
 func (a *App) findAt(ctx context.Context, t config.Target) ([]config.Target, error) {
-	all, err := setup.FindAt(ctx, a.ConfigFile, t)
+	all, err := setup.FindAt(ctx, a.ConfigFile, t, a.rewind)
 	if errors.Is(err, upstream.ErrUnavailable) {
 		return nil, fmt.Errorf("%s: %w", t.Name, err)
 	}

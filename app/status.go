@@ -48,7 +48,8 @@ func ReadStatus(ctx context.Context, m *machine.Machine, full bool) (Status, err
 	if full && s.Running {
 		diagnosis = append(diagnosis, s.checkRounds(m)...)
 	}
-	s.add(append(diagnosis, s.DumpTests()...))
+	_, locked := checkup.Locks(m).Split()
+	s.add(slices.Concat(locked, diagnosis, s.DumpTests()))
 	return s, err
 }
 
@@ -69,9 +70,14 @@ func serviceStatus(ctx context.Context, m *machine.Machine, scope checkup.Scope)
 func recordedStatus(ctx context.Context, m *machine.Machine) daemon.Status {
 	var checks checkup.Monitor
 	checks.Refresh(ctx, m, checkup.Local)
+
+	text := "The service is not running, so new changes are not backed up."
+	if slices.ContainsFunc(m.Targets(), func(t *machine.Target) bool { return t.Lock.Mode != "" }) {
+		text = "The service is not running, so new changes are not backed up and locks are not renewed."
+	}
 	return daemon.RecordedStatus(m, append(checks.Problems(m), problem.Problem{
 		Kind:    problem.Stopped,
-		Text:    "The service is not running, so new changes are not backed up.",
+		Text:    text,
 		General: "the service is not running",
 		Hint:    advice.Do("Start it", service.Command("enable --now")),
 		Timing:  problem.Timing{Urgent: true},

@@ -4,91 +4,79 @@ package backup
 
 import (
 	"context"
-	"errors"
-	"sync"
+	"strings"
 	"testing"
 	"time"
 
 	"coffer/backup/internal/store"
-	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
 	"coffer/upstream"
 )
 
-// lockingBackend records which objects are locked. upstream/s3/lock_test.go tests a real server.
+// lockingBackend records which objects are asked for. upstream/s3/lock_test.go tests real servers.
 type lockingBackend struct {
 	upstream.Backend
-	mu       sync.Mutex
-	extended map[string]time.Time
-	err      error
+	needed func(name string) bool
 }
 
 func (b *lockingBackend) Locker() upstream.Locker { return b }
 
-func (b *lockingBackend) Extend(_ context.Context, name string, written time.Time) (bool, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.extended[name] = written
-	return true, b.err
+func (b *lockingBackend) Renew(_ context.Context, _ string, needed func(string) bool) (time.Time, error) {
+	b.needed = needed
+	return time.Now(), nil
 }
 
-// TestRelock: a prune extends the locks of needed packs, but not of packs that it has marked for
-// deletion.
-func TestRelock(t *testing.T) {
+func TestRenewLocks(t *testing.T) {
 	f := newFixture(t)
 	f.fill()
 	f.settle()
 	f.backup()
-	b := &lockingBackend{Backend: f.backend, extended: make(map[string]time.Time)}
+	b := &lockingBackend{Backend: f.backend}
 	f.conf.Backend = b
 	f.reopen()
-	f.prune()
-	total := f.count("")
-	if len(b.extended) != total {
-		t.Errorf("%d of %d objects were locked", len(b.extended), total)
+
+	// locked returns the objects below dir that a renewal locks.
+	locked := func(dir string) (names []string) {
+		t.Helper()
+		_, err := f.repo.RenewLocks(t.Context())
+		must(t, err)
+		must(t, f.backend.List(t.Context(), dir, "", func(o upstream.Info) error {
+			if b.needed(o.Name) {
+				names = append(names, o.Name)
+			}
+			return nil
+		}))
+		return names
 	}
-	f.write("large", random(77, 100)) // its old content is not needed any more
+	if got, want := len(locked("")), f.count(""); got != want {
+		t.Errorf("%d of %d objects are locked", got, want)
+	}
+	if b.needed(store.PackDir + "00/" + strings.Repeat("0", 32)) {
+		t.Error("a pack that was deleted long ago is locked")
+	}
+
+	// Packs that are marked for deletion must expire, but their tombstones must not.
+	f.write("large", random(77, 100))
 	f.settle()
 	f.backup()
 	_, err := f.repo.Forget(t.Context(), snapshot.ForgetOptions{Keep: snapshot.Keep{Last: 1}})
 	must(t, err)
-	clear(b.extended)
 	f.age(25 * time.Hour)
-	marked := f.prune()
-	if marked.Marked == 0 {
-		t.Fatal("nothing was marked")
+	marked := f.prune().Marked
+	packs := locked(store.PackDir)
+	if want := f.count(store.PackDir) - marked; marked == 0 || len(packs) != want {
+		t.Fatalf("%d packs are locked and %d marked, want %d locked", len(packs), marked, want)
 	}
-	packs := 0
-	for name := range b.extended {
-		if len(name) > len(store.PackDir) && name[:len(store.PackDir)] == store.PackDir {
-			packs++
-		}
+	if got := locked(store.TombstoneDir); len(got) != 2 {
+		t.Errorf("the locked tombstones are %q", got)
 	}
-	if want := f.count(store.PackDir) - marked.Marked; packs != want {
-		t.Errorf("%d packs were locked again, want %d", packs, want)
-	}
-	if tombstones := f.count(store.TombstoneDir); tombstones != 2 {
-		t.Errorf("%d tombstones", tombstones)
-	}
-	b.err = errors.New("hidden by a thief")
-	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); !errors.Is(err, b.err) {
-		t.Errorf("the prune does not report a failed lock: %v", err)
-	}
-	b.err = nil
-	clear(b.extended)
-	f.put(store.TombstoneDir+"0123456789abcdef0123456789abcdef", []byte("from a thief"))
-	if _, err := f.repo.Prune(t.Context(), maintenance.PruneOptions{}); err == nil || len(b.extended) == 0 {
-		t.Errorf("a prune that must fail extends %d locks: %v", len(b.extended), err)
-	}
-}
 
-func TestRelockSkipsDeletedObjects(t *testing.T) {
-	f := newFixture(t)
-	f.write("letter", []byte("dear"))
-	f.backup()
-	b := &lockingBackend{Backend: f.backend, extended: make(map[string]time.Time), err: upstream.ErrNotExist}
-	f.conf.Backend = b
-	if err := f.reopen().Relock(t.Context()); err != nil || len(b.extended) != f.count("") {
-		t.Errorf("%d of %d objects were tried: %v", len(b.extended), f.count(""), err)
+	// An attacker hides a pack, and adds unreadable objects.
+	must(t, f.backend.Delete(t.Context(), packs[0]))
+	for _, dir := range []string{store.TombstoneDir, store.IndexDir} {
+		f.put(dir+"0123456789abcdef0123456789abcdef", []byte("from a thief"))
+	}
+	if got := locked(store.PackDir); len(got) != len(packs)-1 || !b.needed(packs[0]) {
+		t.Errorf("after the attack, %d visible packs are locked, and the hidden one: %t", len(got), b.needed(packs[0]))
 	}
 }

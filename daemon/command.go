@@ -28,6 +28,9 @@ func (f *folder) hasCommands() bool { return f.config.Before != "" || f.config.A
 // post-backup command. Concurrent backups share both commands: the first to start runs one, and the last to finish runs
 // the other.
 func (f *folder) prepare(ctx context.Context) (finish func(), err error) {
+	if err := f.config.CheckApproved(); err != nil {
+		return nil, err
+	}
 	if !f.hasCommands() {
 		return func() {}, nil
 	}

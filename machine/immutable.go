@@ -68,49 +68,81 @@ func (im Immutability) MayDelete(ctx context.Context) (bool, error) {
 	return err == nil, err
 }
 
-// LockAll applies the configured S3 Object Lock to all existing backups. Pruning also renews locks, but is no
-// substitute: it skips recent objects, assuming that they were locked when they were uploaded.
-func (im Immutability) LockAll(ctx context.Context) error {
-	repos, err := im.target.Repositories().Writable(ctx)
-	if err != nil {
-		return err
-	}
-	for _, r := range repos {
-		if err := r.LockAll(ctx); err != nil {
-			return r.Explain(err)
-		}
-	}
-	return nil
+// ConfirmedLock is the result of the last complete renewal of a target's object locks.
+type ConfirmedLock struct {
+	Lock  config.Lock `json:"lock"`           // the setting at that time; the record says nothing about another one
+	Until int64       `json:"until,omitzero"` // the earliest end of a lock, in Unix time; 0: a version has no lock
 }
 
-// LockedUntil returns when the earliest object lock on the active backups expires, or the zero time if some are not
-// locked. Because all objects are locked and renewed the same way, it samples only the key's profile and the oldest and
-// newest index objects.
-func (im Immutability) LockedUntil(ctx context.Context) (time.Time, error) {
+// Renew reads the object locks of everything that the backups need, renews those that are due, and records and returns
+// the earliest end. It does nothing if the target has no lock. After a failure, the previous record remains true and
+// is kept, unless the error is [upstream.ErrNotLocked].
+func (im Immutability) Renew(ctx context.Context) (time.Time, error) {
+	t := im.target
+	if t.Lock.Mode == "" {
+		return time.Time{}, nil
+	}
+	repos, err := t.Repositories().Writable(ctx)
+	if err != nil {
+		return time.Time{}, err
+	}
+
+	var earliest time.Time
+	var failed error
+	for _, r := range repos {
+		until, err := r.RenewLocks(ctx)
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", r.Name, err))
+		} else if earliest.IsZero() || until.Before(earliest) {
+			earliest = until
+		}
+	}
+
+	confirmed := ConfirmedLock{Lock: t.Lock}
+	switch {
+	case failed == nil:
+		confirmed.Until = earliest.Unix()
+	case !errors.Is(failed, upstream.ErrNotLocked):
+		return time.Time{}, failed
+	}
+	return earliest, errors.Join(failed, t.Update(func(s *State) { s.Confirmed = confirmed }))
+}
+
+// LockedUntil returns the earliest end of a lock that [Immutability.Renew] has confirmed, or the zero time if it found
+// a version that it could not lock. known is false if it has not completed with the current lock setting. The target is
+// not contacted.
+func (im Immutability) LockedUntil() (until time.Time, known bool) {
+	c := im.target.State().Confirmed
+	known = c.Lock.Mode != "" && c.Lock == im.target.Lock
+	if !known || c.Until == 0 {
+		return time.Time{}, known
+	}
+	return time.Unix(c.Until, 0), true
+}
+
+// sampledPacks is how many packs [Immutability.SampleLocks] examines.
+const sampledPacks = 16
+
+// SampleLocks reads the locks of the key's profile and of some random packs in the active repository. It returns the
+// earliest end, or the zero time if one has no lock of the configured mode.
+func (im Immutability) SampleLocks(ctx context.Context) (time.Time, error) {
 	b, err := Bucket(im.target.Target)
+	if err != nil {
+		return time.Time{}, err
+	}
+	repo, err := im.target.Repositories().Active(ctx)
+	if err != nil {
+		return time.Time{}, err
+	}
+	sample, err := repo.SamplePacks(ctx, sampledPacks)
 	if err != nil {
 		return time.Time{}, err
 	}
 
 	folder := keyring.Folder(cmp.Or(im.target.State().Using, im.target.BackupKeys().NewestRepository()))
-	var oldest, newest upstream.Info
-	err = b.List(ctx, folder+"index/", "", func(o upstream.Info) error {
-		if oldest.Name == "" || o.ModTime.Before(oldest.ModTime) {
-			oldest = o
-		}
-		if o.ModTime.After(newest.ModTime) {
-			newest = o
-		}
-		return nil
-	})
-	if err != nil {
-		return time.Time{}, err
-	}
-
 	var ends []time.Time
-	profile := folder + keyring.ProfileName
-	for _, name := range []string{profile, cmp.Or(oldest.Name, profile), cmp.Or(newest.Name, profile)} {
-		until, err := b.LockedUntil(ctx, name)
+	for _, name := range append(sample, keyring.ProfileName) {
+		until, err := b.LockedUntil(ctx, folder+name)
 		if err != nil {
 			return time.Time{}, err
 		}

@@ -109,9 +109,11 @@ type State struct {
 	Endpoint seal.ID `json:"endpoint,omitzero"` // the repository whose key the S3 endpoint uses
 	NoRoom   bool    `json:"no_room,omitzero"`  // the target has no room for backups with the newest key
 	Full     string  `json:"full,omitzero"`     // a folder whose last backup ran out of space
+	Rewound  bool    `json:"rewound,omitzero"`  // the user chose this target for the recovery after a theft
 	Sheets   string  `json:"sheets,omitzero"`   // the heirs' sheets that the target accepts: see [Sheets]
 
-	Trend Trend `json:"trend,omitzero"`
+	Trend     Trend         `json:"trend,omitzero"`
+	Confirmed ConfirmedLock `json:"confirmed_lock,omitzero"`
 
 	MoveTo   ObjectLocation `json:"move_to,omitzero"`  // where the objects of the S3 endpoint are being moved
 	Leftover seal.ID        `json:"leftover,omitzero"` // the repository whose S3 objects a move has left behind here

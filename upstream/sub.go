@@ -52,8 +52,10 @@ func (s sub) Locker() Locker {
 	return s
 }
 
-func (s sub) Extend(ctx context.Context, name string, written time.Time) (bool, error) {
-	return s.Backend.Locker().Extend(ctx, s.dir+name, written)
+func (s sub) Renew(ctx context.Context, prefix string, needed func(string) bool) (time.Time, error) {
+	return s.Backend.Locker().Renew(ctx, s.dir+prefix, func(name string) bool {
+		return needed(strings.TrimPrefix(name, s.dir))
+	})
 }
 
 func (s sub) Parity() Parity {

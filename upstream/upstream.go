@@ -103,9 +103,13 @@ type ObjectBackend interface {
 
 // Locker manages object locks, which protect each object from deletion for a period after it is written.
 type Locker interface {
-	// Extend renews the object's lock for a full period from now. It does nothing and returns false if written, the
-	// time of the last write, is recent. It returns ErrNotExist if the object is missing or hidden.
-	Extend(ctx context.Context, name string, written time.Time) (bool, error)
+	// Renew reads the lock of every stored version, even an overwritten or hidden one, of each object below prefix for
+	// which needed returns true. It renews the lock for a full period if it is missing, weaker than configured or more
+	// than half over. needed is not called concurrently.
+	//
+	// Renew returns the earliest end of these locks, or of a lock that starts now if that is earlier. A version that
+	// cannot be locked does not stop the others, and makes Renew return [ErrNotLocked].
+	Renew(ctx context.Context, prefix string, needed func(name string) bool) (until time.Time, err error)
 }
 
 // Limits of every Backend.
@@ -193,6 +197,9 @@ var (
 	// ErrWithheld means that the provider has the object, but does not return it until its owner acts, for example by
 	// raising a download limit. It says nothing about damage.
 	ErrWithheld = errors.New("the provider is withholding the data")
+
+	// ErrNotLocked means that the backend refused to lock a version of an object, or did not apply the lock.
+	ErrNotLocked = errors.New("not locked")
 
 	// ErrDamaged means that the backend returned something that cannot be the
 	// object, stored fewer bytes than it received, or cannot read this object although it can read others.

@@ -1,7 +1,6 @@
 package maintenance
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,7 +39,7 @@ const (
 var ErrListsLate = errors.New("a cloud drive frees space a day later")
 
 // ErrDeleted means that a prune stopped because it would have made snapshots deleted by another machine
-// unrecoverable. Object locks were still extended.
+// unrecoverable.
 var ErrDeleted = errors.New("no space was freed because another machine has deleted backups")
 
 // PruneReport is the result of a prune.
@@ -79,16 +78,10 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, er
 		pruneErr = m.chunkStore.PurgeParity(ctx)
 	}
 
-	// Extend the locks even if the prune failed, since an attacker can make it fail.
-	relockErr := m.Relock(ctx)
-	if errors.Is(pruneErr, ErrDeleted) || errors.Is(pruneErr, report.ErrVersion) {
-		// Callers expect these errors, so they must not mask a failure to extend the locks.
-		return result, cmp.Or(relockErr, pruneErr)
+	if pruneErr == nil || errors.Is(pruneErr, ErrDeleted) || errors.Is(pruneErr, report.ErrVersion) {
+		return result, pruneErr
 	}
-	if err := cmp.Or(pruneErr, relockErr); err != nil {
-		return result, fmt.Errorf("pruning: %w", err)
-	}
-	return result, nil
+	return result, fmt.Errorf("pruning: %w", pruneErr)
 }
 
 // runPasses runs the passes of a prune, normally just one. With o.Now, it skips the grace period before deletion and

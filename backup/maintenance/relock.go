@@ -3,68 +3,82 @@ package maintenance
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"maps"
+	"math/rand/v2"
 	"path"
+	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"coffer/backup/internal/pack"
+	"coffer/backup/internal/store"
 	"coffer/upstream"
 )
 
-// relockers is how many objects are locked at the same time.
-const relockers = 8
-
-// Relock extends the storage provider's object locks, so that an attacker with this machine's credentials cannot
-// destroy old backups. It does nothing unless the backend has an [upstream.Locker].
+// RenewLocks renews the storage provider's object locks, so that an attacker with this machine's credentials cannot
+// destroy old backups. It returns the earliest end of a lock, or the zero time if the backend has no
+// [upstream.Locker].
 //
-// Packs and snapshots marked for deletion are skipped. The deletion records themselves are locked, because removing one
+// All versions of a needed object are locked, because the current one may be an attacker's.
+//
+// Packs and snapshots marked for deletion are skipped. The tombstones themselves are locked, because removing one
 // would make its packs valid again.
-func (m *Maintainer) Relock(ctx context.Context) error {
-	return m.relock(ctx, func(object upstream.Info) time.Time { return object.ModTime })
-}
-
-// LockAll is like [Maintainer.Relock], but does not assume that objects were locked when they were uploaded, so it
-// locks recently written objects too.
-func (m *Maintainer) LockAll(ctx context.Context) error {
-	return m.relock(ctx, func(upstream.Info) time.Time { return time.Time{} })
-}
-
-// relock implements Relock and LockAll. The function lockedAt returns the time at which an object is assumed to have
-// been first locked, or the zero time if it may have no lock.
-func (m *Maintainer) relock(ctx context.Context, lockedAt func(upstream.Info) time.Time) error {
-	locker := m.chunkStore.Backend().Locker()
+func (m *Maintainer) RenewLocks(ctx context.Context) (time.Time, error) {
+	backend := m.chunkStore.Backend()
+	locker := backend.Locker()
 	if locker == nil {
-		return nil
-	}
-	if err := m.catalog.NoteTombstones(ctx); err != nil {
-		return err
+		return time.Time{}, nil
 	}
 
-	group, groupCtx := errgroup.WithContext(ctx)
-	group.SetLimit(relockers)
-	listErr := m.chunkStore.Backend().List(ctx, "", "", func(info upstream.Info) error {
-		name, err := pack.ParseName(path.Base(info.Name))
-		if err == nil && m.chunkStore.Removed(name) {
-			return nil
-		}
-		group.Go(func() error {
-			_, err := locker.Extend(groupCtx, info.Name, lockedAt(info))
-			if errors.Is(err, upstream.ErrNotExist) {
-				// Another prune may have deleted the object since it was listed. A check reports it if it is needed.
-				return nil
-			}
-			return err
-		})
-		return groupCtx.Err()
+	// An attacker can provoke errors here, so they must not prevent the renewal of whatever is known to be needed.
+	tombstoneErr := m.catalog.NoteTombstones(ctx)
+	objects, indexErr := m.indexedPacks(ctx)
+	listErr := backend.List(ctx, "", "", func(info upstream.Info) error {
+		objects[info.Name] = true
+		return nil
 	})
 
-	// An error from Extend takes precedence, because it is what stopped the listing.
-	extendErr := group.Wait()
-	if err := cmp.Or(extendErr, listErr); err != nil {
-		return fmt.Errorf("extending locks: %w", err)
+	until, err := locker.Renew(ctx, "", func(object string) bool {
+		name, err := pack.ParseName(path.Base(object))
+		removed := err == nil && m.chunkStore.Removed(name)
+		return objects[object] && !removed
+	})
+	if err := cmp.Or(err, tombstoneErr, indexErr, listErr); err != nil {
+		return time.Time{}, fmt.Errorf("renewing locks: %w", err)
 	}
-	return nil
+	return until, nil
+}
+
+// SamplePacks returns the object names of up to n random packs that are indexed and not marked for deletion, and
+// whose locks [Maintainer.RenewLocks] therefore renews.
+func (m *Maintainer) SamplePacks(ctx context.Context, n int) ([]string, error) {
+	if err := m.catalog.NoteTombstones(ctx); err != nil {
+		return nil, err
+	}
+	packs, err := m.indexedPacks(ctx)
+	names := slices.Collect(maps.Keys(packs))
+	rand.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
+	return names[:min(n, len(names))], err
+}
+
+// indexedPacks returns the object names of the packs that the readable index objects describe and no tombstone lists.
+// That includes packs that an attacker has hidden. After an error, the result is partial but not nil.
+func (m *Maintainer) indexedPacks(ctx context.Context) (map[string]bool, error) {
+	s := m.chunkStore
+	packs := make(map[string]bool)
+	note := func(_ pack.Name, index *pack.Index, unreadable error) error {
+		if unreadable != nil {
+			return nil // a check reports it
+		}
+		for _, manifest := range index.Manifests {
+			if !s.Removed(manifest.Name) {
+				packs[store.PackName(manifest.Name)] = true
+			}
+		}
+		return nil
+	}
+	err := s.ListIndex(ctx, func(listed map[pack.Name]upstream.Info) error {
+		return s.EachIndex(ctx, slices.Collect(maps.Keys(listed)), s.ReadIndex, note)
+	})
+	return packs, err
 }

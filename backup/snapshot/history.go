@@ -126,6 +126,14 @@ func (x *Memory) OfOtherHistories(all []*Snapshot) (others []*Snapshot) {
 	return others
 }
 
+// OfStolen returns the snapshots that claim to come from a stolen predecessor of this machine.
+func (x *Memory) OfStolen(all []*Snapshot) (stolen []*Snapshot) {
+	x.view(func(m *machineState) {
+		stolen = filter(all, func(s *Snapshot) bool { return s.ofStolenAncestor(m.Earlier) })
+	})
+	return stolen
+}
+
 // filter returns a new slice with the snapshots for which keep is true.
 func filter(all []*Snapshot, keep func(*Snapshot) bool) []*Snapshot {
 	return slices.DeleteFunc(slices.Clone(all), func(s *Snapshot) bool { return !keep(s) })

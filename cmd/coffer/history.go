@@ -68,7 +68,7 @@ func (a *cli) showHistory(ctx context.Context, m *machine.Machine, path string, 
 	err = errors.Join(a.answer(all), t.Flush(), h.Main.Problem)
 
 	for _, s := range h.Doubtful {
-		a.note("! A backup of %s from %s has an older key, so it is left out. "+
+		a.note("! A backup of %s from %s may be forged, so it is left out. "+
 			"If it is yours: coffer restore %s --at %.8s%s",
 			s.Source, shownTime(s.Time), human.ShellWord(s.Source), s.ID, h.Options())
 	}

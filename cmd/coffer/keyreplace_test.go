@@ -159,7 +159,7 @@ func TestTwoNewestBackups(t *testing.T) {
 	thief := p.recoversWith(exitIncomplete, "mine", p.path("target"), p.home+".key")
 	testuser.Shell(t, p.home, "cp .local/state/coffer/history "+thief.path(".local/state/coffer"))
 	thief.saves("forged")
-	p.says("has an older key, so it is left out", exitOK, "history")
+	p.says("may be forged, so it is left out", exitOK, "history")
 	p.sees("mine", "restore", p.path("letter"), "--to", "-")
 	p.recoversWith(exitIncomplete, "mine", p.path("target"), next)
 

@@ -148,7 +148,9 @@ func (w *world) explainsGap(g report.Gap) bool {
 		return w.cardWasAway()
 	case "older":
 		return w.accident
-	case "unconfirmed", "replaced key":
+	case "unconfirmed":
+		return len(w.papers) > 1 || (w.theft && strings.Contains(g.Text, "It may be forged"))
+	case "replaced key":
 		return len(w.papers) > 1
 	case "other machine":
 		return w.hadTwin || w.clockBack || w.forked

@@ -7,7 +7,9 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"coffer/internal/config"
 	"coffer/machine/history"
 	"coffer/test/need"
 )
@@ -61,6 +63,114 @@ func TestStolenLaptop(t *testing.T) {
 	}
 	if got, err := os.ReadFile(p.path("letter")); err != nil || string(got) != "dear" {
 		t.Errorf("the letter is %q, %v", got, err)
+	}
+}
+
+// addsHook gives the first folder a command that creates the returned file.
+func (p *person) addsHook() (ran string) {
+	ran = filepath.Join(p.t.TempDir(), "ran")
+	p.check(config.Edit(p.path(".config/coffer/coffer.toml"), func(u *config.User) { u.Folders[0].Before = "touch " + ran }))
+	return ran
+}
+
+// Malware backdates a snapshot with its own files and command on the second target, but cannot change the first.
+func TestRewindUsesOnlyChosenTarget(t *testing.T) {
+	need.Slow(t)
+	old := ready(t)
+	old.addSecond()
+	old.saves("precious")
+	old.addsHook()
+	old.write("letter", "ransom")
+	old.backsUpWithout("target")
+	storedDaysAgo(t, old.path("target"))
+	storedDaysAgo(t, old.path("second"))
+	from := []string{"--target", old.path("target"), "--paper-key", old.home + ".key", "--rewind", "yesterday"}
+
+	visitor := newPerson(t)
+	visitor.run(exitIncomplete, append([]string{"restore", visitor.path("letter")}, from...)...)
+	visitor.hasFile("letter", "precious")
+
+	p := newPerson(t)
+	said := p.hasGap(`"second" has a backup of ~`, exitIncomplete, append([]string{"recover", "--yes"}, from...)...)
+	p.hasFile("letter", "precious")
+	if before := p.settings().Folders[0].Before; before != "" {
+		t.Errorf("the settings have the command %q", before)
+	}
+
+	// Later restores ignore the forgery, too, unless the user asks for it.
+	p.sees("precious", "restore", p.path("letter"), "--to", "-")
+	p.says("may be forged", exitOK, "history")
+	p.pastesHint(said)
+	p.hasFile("letter", "ransom")
+}
+
+// The malware was there before the time that the user gives, so the settings contain its commands.
+func TestRewindKeepsCommandsOff(t *testing.T) {
+	need.Slow(t)
+	old := ready(t)
+	ran := old.addsHook()
+	old.run(exitOK, "add", "--as", "/output", "--", "sh", "-c", "touch "+ran+"; echo output")
+	old.saves("dear")
+	storedDaysAgo(t, old.path("target"))
+	old.check(os.Remove(ran))
+	args := []string{"recover", "--target", old.path("target"), "--paper-key", old.home + ".key"}
+	hasRun := func() bool { return os.Remove(ran) == nil }
+
+	// Every recovery lists the commands.
+	said := newPerson(t).run(exitOK, append(args, "--yes")...)
+	if strings.Count(said, "touch "+ran) != 2 || strings.Contains(said, "approve") {
+		t.Errorf("an ordinary recovery says\n%s", said)
+	}
+
+	p := newPerson(t)
+	p.says("touch "+ran, exitOK, append(args, "--yes", "--rewind", "yesterday")...)
+	p.says("/output is not backed up until you approve its commands", exitFailed, "status")
+	refuses := func() {
+		t.Helper()
+		if out, err := p.command("backup").CombinedOutput(); err == nil || hasRun() || !strings.Contains(string(out), "until you approve") {
+			t.Fatalf("the backup ran a command, or does not fail: %v\n%s", err, out)
+		}
+	}
+	refuses()
+	p.startsService()
+	refuses()
+
+	asked := newPerson(t)
+	x := asked.types(append(args, "--rewind", "yesterday")...)
+	x.Answers("Are all of these commands yours?", "y", putBackNow, "y")
+	x.Reads("you need a new one")
+	x.WritesSheet()
+	x.Ends(exitOK)
+	if asked.run(exitOK, "backup"); !hasRun() {
+		t.Error("the approved commands did not run")
+	}
+}
+
+// "coffer load" runs a part of the dump's command to reach the server.
+func TestLoadNeedsApprovedCommand(t *testing.T) {
+	p := ready(t)
+	dump := config.Folder{Path: p.path("db.sql"), Command: []string{"sh", "-c", fakeServer}, Unapproved: true}
+	p.check(config.Add(p.open().File, &config.User{Folders: []config.Folder{dump}}))
+	p.says("not approved the command of ~/db.sql", exitFailed, "load", dump.Path, "--yes")
+}
+
+// An rclone address with options can start any program as soon as the recovery opens it.
+func TestRewindLeavesOutRcloneOptions(t *testing.T) {
+	need.Slow(t)
+	old := ready(t)
+	old.saves("dear")
+	ran := filepath.Join(t.TempDir(), "ran")
+	trap := config.Target{Name: "trap", URL: "rclone::sftp,ssh='touch " + ran + "':x"}
+	old.check(config.Add(old.open().File, &config.User{Targets: []config.Target{trap}}))
+	old.write("letter", "forged")
+	old.backsUpAt(time.Now())
+	storedDaysAgo(t, old.path("target"))
+
+	p := newPerson(t)
+	p.hasGap(`"trap" was left out`, exitIncomplete,
+		"recover", "--yes", "--target", old.path("target"), "--paper-key", old.home+".key", "--rewind", "yesterday")
+	if _, err := os.Stat(ran); err == nil || len(p.settings().Targets) != 1 {
+		t.Errorf("the command has run, or the targets are %v", p.settings().Targets)
 	}
 }
 

@@ -2,13 +2,16 @@ package config
 
 import (
 	"cmp"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
+	"coffer/internal/action"
 	"coffer/internal/calendar"
+	"coffer/internal/errhint"
 )
 
 // Folder is something to back up: a directory, a file, the output of a command, or a bucket of the S3 endpoint.
@@ -26,6 +29,7 @@ type Folder struct {
 	After          string   `toml:"after,omitempty"`            // shell command that always runs afterwards
 	ReadFrom       string   `toml:"read_from,omitempty"`        // read the files from this file system snapshot of Path, which Before creates
 	User           string   `toml:"user,omitempty"`             // user for the commands; default: the user of the service
+	Unapproved     bool     `toml:"unapproved,omitempty"`       // the commands came from a stolen machine: run none of them, and make no backup
 	ScanOnly       bool     `toml:"scan_only,omitempty"`        // do not watch for changes: for network file systems, and for more folders than the system can watch
 	Quiet          Duration `toml:"quiet,omitempty"`            // back up a file when it has not changed for this time; default 5s
 	MaxWait        Duration `toml:"-"`                          // longest delay for a file that keeps changing; derived from Quiet
@@ -39,6 +43,18 @@ type Folder struct {
 // OnDisk reports whether f.Path is a real file or directory. For a backup of a bucket or of a command's output, the
 // path is only a label.
 func (f *Folder) OnDisk() bool { return len(f.Command) == 0 && f.Bucket == "" }
+
+// HasCommands reports whether a backup of f runs any command from the settings.
+func (f *Folder) HasCommands() bool { return len(f.Command) > 0 || f.Before != "" || f.After != "" }
+
+// CheckApproved returns an error with advice if f's commands must not run. See [Folder.Unapproved].
+func (f *Folder) CheckApproved() error {
+	if !f.Unapproved || !f.HasCommands() {
+		return nil
+	}
+	return errhint.Do(fmt.Errorf("%s is not backed up until you approve its commands", f.Name),
+		`Read them, and if they are yours, delete the line "unapproved = true"`, action.EditSettings)
+}
 
 // BacksUpBucket reports whether the named bucket of the S3 endpoint is configured as a backup source.
 func (u *User) BacksUpBucket(name string) bool {
@@ -85,7 +101,7 @@ func (f *Folder) complete(d *document, at string, schedule []string, names map[s
 			d.fail(at+"exclude", "%q is not a valid pattern", p)
 		}
 	}
-	if f.User != "" && len(f.Command) == 0 && f.Before == "" && f.After == "" {
+	if f.User != "" && !f.HasCommands() {
 		d.fail(at+"user", "needs command, before or after")
 	}
 

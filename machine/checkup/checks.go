@@ -11,6 +11,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
+	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/machine"
@@ -20,16 +21,17 @@ import (
 
 // The kinds of problems that only this package reports.
 const (
-	KindBucket   problem.Kind = "bucket"     // a bucket's lifecycle rules waste space or endanger backups
-	KindDiffered problem.Kind = "differed"   // a file has changed but kept its size and timestamp
-	KindDisk     problem.Kind = "disk"       // a target's disk is a poor place for backups
-	KindLock     problem.Kind = "lock"       // backups are not locked against deletion
-	KindObsolete problem.Kind = "obsolete"   // a setting no longer exists
-	KindReread   problem.Kind = "reread"     // rereading all unchanged files takes too long
-	KindSecrets  problem.Kind = "secrets"    // others can access a secret file
-	KindSpace    problem.Kind = "disk space" // there is little room for coffer's state or cache
-	KindSwap     problem.Kind = "swap"       // swap may not be encrypted
-	KindTarget   problem.Kind = "target"     // a test write to a target has failed, or its clock is wrong
+	KindBucket     problem.Kind = "bucket"     // a bucket's lifecycle rules waste space or endanger backups
+	KindDiffered   problem.Kind = "differed"   // a file has changed but kept its size and timestamp
+	KindDisk       problem.Kind = "disk"       // a target's disk is a poor place for backups
+	KindLock       problem.Kind = "lock"       // backups are not locked against deletion
+	KindObsolete   problem.Kind = "obsolete"   // a setting no longer exists
+	KindReread     problem.Kind = "reread"     // rereading all unchanged files takes too long
+	KindSecrets    problem.Kind = "secrets"    // others can access a secret file
+	KindSpace      problem.Kind = "disk space" // there is little room for coffer's state or cache
+	KindSwap       problem.Kind = "swap"       // swap may not be encrypted
+	KindTarget     problem.Kind = "target"     // a test write to a target has failed, or its clock is wrong
+	KindUnapproved problem.Kind = "unapproved" // the commands of a source have not been approved after a theft
 )
 
 // checks lists every check of the machine. To add one, add an entry here and write its function below. The status, the
@@ -53,6 +55,9 @@ var checks = []check{
 	{general: "a share is not backed up", run: local(shares),
 		timing: problem.Timing{Once: true}},
 	{general: "some files are not backed up", run: local(omissions)},
+	{general: "commands need your approval", run: local(Unapproved)},
+	{general: "backups are not locked", run: local(Locks),
+		timing: problem.Timing{After: day}},
 	{general: "a file changed but kept its size and timestamp", run: local(differed),
 		timing: problem.Timing{Once: true}},
 	{general: "a setting no longer exists", run: local(removedSettings),
@@ -171,6 +176,17 @@ func Omissions(m *machine.Machine, folders []config.Folder) (found problem.List)
 				Folder: f.Name,
 				Hint:   choices,
 			}.WithReason(summary, reason))
+		}
+	}
+	return found
+}
+
+// Unapproved reports each source that is not backed up because its commands await the user's approval after a theft.
+func Unapproved(m *machine.Machine) (found problem.List) {
+	for _, f := range m.Settings.Folders {
+		if err := f.CheckApproved(); err != nil {
+			found.Fail(KindUnapproved, err, errhint.Of(err))
+			found[len(found)-1].Folder = f.Name
 		}
 	}
 	return found

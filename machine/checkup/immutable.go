@@ -9,23 +9,60 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/upstream/s3"
 )
 
-const lockCheck = KindLock
+// Locks reports, for each target with object lock, the date until which maintenance has confirmed the locks. It fails
+// if that date is near, which means that they are not being renewed. It does not contact any target.
+func Locks(m *machine.Machine) (f problem.List) {
+	for _, t := range m.Targets() {
+		if t.Lock.Mode == "" {
+			continue
+		}
+		until, known := t.Immutability().LockedUntil()
+		day := human.Day(until, time.Now())
+		switch {
+		case !known:
+			f.Warn(KindLock, lockNow(t), "%s: coffer has not confirmed yet that the backups are locked", t.Name)
+		case until.IsZero():
+			f.Fail(KindLock, fmt.Errorf("%s: some backups could not be locked", t.Name), lockNow(t))
+		case until.Before(time.Now()):
+			f.Fail(KindLock, fmt.Errorf("%s: the locks were not renewed, and began to expire %s", t.Name, day), lockNow(t))
+		case endsSoon(t, until):
+			f.Fail(KindLock, fmt.Errorf("%s: the locks are not being renewed, and last only until %s", t.Name, day), lockNow(t))
+		case t.Lock.Mode == "governance":
+			f.OK(KindLock, "%s: the backups are locked until %s, in a mode that some access keys can bypass", t.Name, day)
+		default:
+			f.OK(KindLock, "%s: the backups are locked until %s", t.Name, day)
+		}
+		f[len(f)-1].Target = t.Name
+	}
+	return f
+}
 
-// immutability adds findings on whether malware with this machine's S3 credentials could destroy the backups in
+// endsSoon reports whether less than a quarter of t's lock period remains. A lock is renewed when half of it remains.
+func endsSoon(t *machine.Target, until time.Time) bool {
+	return time.Until(until) < time.Duration(t.Lock.Days)*6*time.Hour
+}
+
+func lockNow(t *machine.Target) advice.Hint {
+	return advice.Do("The service renews locks when it prunes. To do it now",
+		action.LockTarget.For(t.Name, strconv.Itoa(t.Lock.Days)))
+}
+
+// immutability looks for ways in which malware with this machine's S3 credentials could destroy the backups in
 // bucket t. This risk is normal for an ordinary bucket, so it counts as a failure only if Object Lock is configured.
 func (f *findings) immutability(ctx context.Context, t *machine.Target) {
 	b, err := machine.Bucket(t.Target)
 	if err != nil {
-		f.Fail(lockCheck, err, nil)
+		f.Fail(KindLock, err, nil)
 		return
 	}
 	canDestroy, err := b.CanDestroy(ctx)
 	if err != nil {
-		f.Fail(lockCheck, fmt.Errorf("%s: %w", t.Name, err), nil)
+		f.Fail(KindLock, fmt.Errorf("%s: %w", t.Name, err), nil)
 		return
 	}
 
@@ -33,29 +70,22 @@ func (f *findings) immutability(ctx context.Context, t *machine.Target) {
 	switch {
 	case locked && canDestroy:
 		err := fmt.Errorf("%s: this machine's access key can bypass the lock, so malware could destroy the backups", t.Name)
-		f.Fail(lockCheck, err, advice.Do("Use compliance mode", action.LockTarget.For(t.Name, strconv.Itoa(t.Lock.Days))))
+		f.Fail(KindLock, err, advice.Do("Use compliance mode", action.LockTarget.For(t.Name, strconv.Itoa(t.Lock.Days))))
 	case locked:
-		f.locks(ctx, t)
+		f.sampleLocks(ctx, t)
 	case canDestroy:
-		f.OK(lockCheck, "%s: the backups are not immutable, so malware on this machine could destroy them", t.Name)
+		f.Inform(KindLock, advice.Do("If the bucket supports object lock, turn it on", action.LockTarget.For(t.Name, "DAYS")),
+			"%s: the backups are not immutable, so malware on this machine could destroy them", t.Name)
 		return
 	default:
 		f.unlockedVersions(ctx, t, b)
 	}
 
-	switch backdates, err := b.AcceptsBackdating(ctx); {
-	case err != nil:
-		f.Fail(lockCheck, fmt.Errorf("%s: %w", t.Name, err), nil)
-	case backdates:
-		f.Warn(lockCheck, advice.Say("Put it behind a reverse proxy that removes the X-Minio-Source-* headers."),
-			"%s: this server lets clients backdate objects, so malware could hide forgeries from a rewind", t.Name)
-	}
-
 	switch exposed, err := t.Immutability().AccessKeyInBackups(ctx); {
 	case err != nil:
-		f.Fail(lockCheck, err, nil)
+		f.Fail(KindLock, err, nil)
 	case exposed:
-		f.Warn(lockCheck, advice.Do("Create a new access key, delete this one, and enter the new one", action.EditTarget.For(t.Name)),
+		f.Warn(KindLock, advice.Do("Create a new access key, delete this one, and enter the new one", action.EditTarget.For(t.Name)),
 			"%s: backups made by 1.0.0-rc.1 contain this access key", t.Name)
 	}
 }
@@ -63,34 +93,30 @@ func (f *findings) immutability(ctx context.Context, t *machine.Target) {
 // unlockedVersions reports how long a versioned bucket without Object Lock keeps old object versions, and warns if that
 // is too short. If malware overwrites the backups, the user has only that long to recover them.
 func (f *findings) unlockedVersions(ctx context.Context, t *machine.Target, b *s3.Backend) {
-	const text = "%s: this machine's access key cannot destroy earlier versions, but coffer sets no lock"
+	const text = "%s: the bucket keeps earlier versions, but coffer sets no lock"
 	const expires = text + ", and a lifecycle rule deletes them after %s"
 
 	switch rules, err := b.Lifecycle(ctx); {
 	case err != nil:
-		f.Fail(lockCheck, fmt.Errorf("%s: %w", t.Name, err), nil)
+		f.Fail(KindLock, fmt.Errorf("%s: %w", t.Name, err), nil)
 	case rules == nil || rules.VersionDays == 0:
-		f.OK(lockCheck, text, t.Name)
+		f.OK(KindLock, text, t.Name)
 	case rules.VersionDays < versionDays:
 		fix := advice.Sayf("That is all the time you have to undo an attack. Raise it to %d days.", versionDays)
-		f.Warn(lockCheck, fix, expires, t.Name, human.Count(rules.VersionDays, "day"))
+		f.Warn(KindLock, fix, expires, t.Name, human.Count(rules.VersionDays, "day"))
 	default:
-		f.OK(lockCheck, expires, t.Name, human.Count(rules.VersionDays, "day"))
+		f.OK(KindLock, expires, t.Name, human.Count(rules.VersionDays, "day"))
 	}
 }
 
-// locks checks that the backups in bucket t are under S3 Object Lock. It reports a failure if less than a quarter of
-// the lock period remains, which means that the locks are not being renewed.
-func (f *findings) locks(ctx context.Context, t *machine.Target) {
-	// A lock is renewed once half of it has passed.
-	quarter := time.Duration(t.Lock.Days) * 6 * time.Hour
-	switch until, err := t.Immutability().LockedUntil(ctx); {
+// sampleLocks reads some object locks in bucket t, to notice changes since the last renewal. A sample cannot confirm
+// the rest, so it adds a finding only if it fails.
+func (f *findings) sampleLocks(ctx context.Context, t *machine.Target) {
+	switch until, err := t.Immutability().SampleLocks(ctx); {
 	case err != nil:
-		f.Fail(lockCheck, fmt.Errorf("%s: %w", t.Name, err), nil)
-	case time.Until(until) < quarter:
-		err := fmt.Errorf("%s: some backups have no lock, or one that ends soon. The service renews locks when it prunes", t.Name)
-		f.Fail(lockCheck, err, advice.Do("Lock them now", action.LockTarget.For(t.Name, strconv.Itoa(t.Lock.Days))))
-	default:
-		f.OK(lockCheck, "%s: the backups are locked, and this machine's access key cannot destroy them", t.Name)
+		f.Fail(KindLock, fmt.Errorf("%s: %w", t.Name, err), nil)
+	case endsSoon(t, until):
+		err := fmt.Errorf("%s: some backups have no lock in %s mode, or one that ends soon", t.Name, t.Lock.Mode)
+		f.Fail(KindLock, err, lockNow(t))
 	}
 }

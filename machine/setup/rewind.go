@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"coffer/backup"
+	"coffer/backup/change"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/action"
@@ -62,42 +63,98 @@ func (r *Recovery) rewindBuckets(ctx context.Context, whole *config.User) {
 	}
 }
 
-// rewrittenGaps warns when a recovery after a theft will restore unexpectedly old files. This happens if the latest
-// snapshots were rewritten after the theft, for example to purge a file. The recovery ignores such snapshots as
-// possibly forged. There is one warning per affected target.
-func (r *Recovery) rewrittenGaps(ctx context.Context, last *snapshot.Snapshot, found []*history.Listing) (gaps []report.Gap) {
-	if r.stolen.IsZero() {
-		return nil
-	}
+// unchosenGaps warns, after a theft, of the backups on other targets that a restore would have used if it were not
+// limited to the chosen one. They may be the user's, or backdated forgeries.
+func (r *Recovery) unchosenGaps(ctx context.Context, last *snapshot.Snapshot, found []*history.Listing) (gaps []report.Gap) {
+	chosen := found[0]
+	ours := latestOfEach(chosen, last)
+	for _, at := range slices.Concat(found[1:], r.openOriginals(ctx)) {
+		for _, s := range latestOfEach(at, last) {
+			makesRedundant := func(own *snapshot.Snapshot) bool {
+				if own.Source != s.Source {
+					return false
+				}
 
-	var trusted []*snapshot.Snapshot
-	for _, at := range found {
-		trusted = append(trusted, at.Backups...)
-	}
-	isMissed := func(s *snapshot.Snapshot) bool {
-		supersedes := func(t *snapshot.Snapshot) bool {
-			return t.Source == s.Source && t.Related(s) && !t.Order().Before(s.Order())
-		}
-		return r.isRewritten(s, last) && !slices.ContainsFunc(trusted, supersedes)
-	}
-
-	for _, at := range found {
-		all, err := history.Gather(at.Target, at.Repos, func(repo *backup.Repo) ([]*snapshot.Snapshot, error) {
-			return repo.Snapshots(ctx)
-		})
-		switch {
-		case machine.Unreadable(err):
-			gaps = append(gaps, unreadGap(at.Target.Name, err, nil))
-		case err == nil && slices.ContainsFunc(all.Backups, isMissed):
+				// A later backup of a successor lacks the files that the successor has not restored.
+				builtOn := own.History == s.History || !own.Seen.Before(s.Order())
+				return (builtOn && snapshot.OldestFirst(s, own) < 0) || haveSameFiles(ctx, chosen, own, at, s)
+			}
+			if slices.ContainsFunc(ours, makesRedundant) {
+				continue
+			}
 			gaps = append(gaps, report.Gap{
 				Kind: report.Unconfirmed,
-				Text: fmt.Sprintf("Your files may be old: %q has newer backups, which are ignored because they were changed "+
-					"after %s.", at.Target.Name, human.When(r.stolen, time.Now())),
-				Hint: r.rewindPast(all.Backups, last),
+				Text: fmt.Sprintf("%q has a backup of %s from %s that may have newer files. It may be forged, so it was not used.",
+					at.Target.Name, s.Source, human.When(s.Time, time.Now())),
+				Hint: r.howToUse(at, s, slices.Contains(found, at)),
 			})
 		}
 	}
 	return gaps
+}
+
+// howToUse explains how to restore s from a target that the recovery after a theft did not use. known says whether the
+// target is among those of the recovery's Machine.
+func (r *Recovery) howToUse(at *history.Listing, s *snapshot.Snapshot, known bool) advice.Hint {
+	const safe = "If the attacker could not write there"
+	restore := action.RestoreBackup.For(s.Source, s.ID)
+	isUnused := slices.ContainsFunc(r.Unused, func(t config.Target) bool { return t.Name == at.Target.Name })
+	switch {
+	case r.visit:
+		return advice.Say(safe + ", open that target instead.")
+	case !known || isUnused:
+		return advice.Do(safe+", add it", action.AddTarget).Do("Then", restore)
+	}
+	return advice.Do(safe, restore)
+}
+
+// latestOfEach returns the latest snapshot in l of each source and machine, newest first. It considers the machine
+// that wrote last, its predecessors and its successors.
+func latestOfEach(l *history.Listing, last *snapshot.Snapshot) (latest []*snapshot.Snapshot) {
+	seen := make(map[[2]string]bool)
+	for _, s := range slices.Backward(l.Backups) {
+		key := [2]string{s.Source, s.History}
+		if !seen[key] && (s.Continues(last) || last.Continues(s)) {
+			seen[key] = true
+			latest = append(latest, s)
+		}
+	}
+	return latest
+}
+
+// haveSameFiles reports whether the snapshots a and b, which are in the given listings, appear to have the same files.
+// One backup run writes to each target at a slightly different time, which must not cause a warning.
+func haveSameFiles(ctx context.Context, inA *history.Listing, a *snapshot.Snapshot, inB *history.Listing, b *snapshot.Snapshot) bool {
+	summary, err := change.Compare(ctx, inA.Repo(a).Tree(a), inB.Repo(b).Tree(b), change.Options{})
+	return err == nil && !summary.Differs()
+}
+
+// rewrittenGaps warns when a recovery after a theft will restore unexpectedly old files. This happens if the latest
+// snapshots were rewritten after the theft, for example to purge a file. The recovery ignores such snapshots as
+// possibly forged. at lists the target that the user chose.
+func (r *Recovery) rewrittenGaps(ctx context.Context, last *snapshot.Snapshot, at *history.Listing) []report.Gap {
+	isMissed := func(s *snapshot.Snapshot) bool {
+		supersedes := func(t *snapshot.Snapshot) bool {
+			return t.Source == s.Source && t.Related(s) && !t.Order().Before(s.Order())
+		}
+		return r.isRewritten(s, last) && !slices.ContainsFunc(at.Backups, supersedes)
+	}
+
+	all, err := history.Gather(at.Target, at.Repos, func(repo *backup.Repo) ([]*snapshot.Snapshot, error) {
+		return repo.Snapshots(ctx)
+	})
+	switch {
+	case machine.Unreadable(err):
+		return []report.Gap{unreadGap(at.Target.Name, err, nil)}
+	case err != nil || !slices.ContainsFunc(all.Backups, isMissed):
+		return nil
+	}
+	return []report.Gap{{
+		Kind: report.Unconfirmed,
+		Text: fmt.Sprintf("Your files may be old: %q has newer backups, which are ignored because they were changed "+
+			"after %s.", at.Target.Name, human.When(r.stolen, time.Now())),
+		Hint: r.rewindPast(all.Backups, last),
+	}}
 }
 
 // rewindPast advises the user to recover again with a later --rewind time, so that snapshots rewritten after the theft

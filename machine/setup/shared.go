@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"coffer/internal/config"
 	"coffer/internal/disk"
@@ -56,14 +57,16 @@ func inFolder(t config.Target, folder string) config.Target {
 
 // FindAt searches t's disk, server or bucket, and returns a target for each folder that may hold backups. If the
 // search fails or finds nothing, it returns only t. The target t must come from [NewTarget]. The file argument is the
-// path of the settings file, which need not exist.
-func FindAt(ctx context.Context, file string, t config.Target) ([]config.Target, error) {
+// path of the settings file, which need not exist. If stolen is not zero, a versioned bucket is searched as it was then.
+func FindAt(ctx context.Context, file string, t config.Target, stolen time.Time) ([]config.Target, error) {
 	const create = false
-	return findAt(ctx, file, t, create)
+	return findAt(ctx, file, t, create, stolen)
 }
 
 // findAt implements [FindAt]. If create is true, it first creates the bucket or server folder if that is missing.
-func findAt(ctx context.Context, file string, t config.Target, create bool) (all []config.Target, err error) {
+func findAt(
+	ctx context.Context, file string, t config.Target, create bool, stolen time.Time,
+) (all []config.Target, err error) {
 	var folders []string
 	if t.URL == "" {
 		top := inFolder(t, ".")
@@ -72,7 +75,7 @@ func findAt(ctx context.Context, file string, t config.Target, create bool) (all
 		})
 	} else {
 		all = append(all, t)
-		folders, err = remoteFolders(ctx, file, t, create)
+		folders, err = remoteFolders(ctx, file, t, create, stolen)
 	}
 
 	for _, folder := range folders {
@@ -131,7 +134,9 @@ func subfolders(dir string) (names []string) {
 func isClosed(dir string) bool { return errors.Is(readable(dir), fs.ErrPermission) }
 
 // remoteFolders lists the numbered target folders (coffer-2, coffer-3 and so on) in a bucket or on a server.
-func remoteFolders(ctx context.Context, file string, t config.Target, create bool) (folders []string, err error) {
+func remoteFolders(
+	ctx context.Context, file string, t config.Target, create bool, stolen time.Time,
+) (folders []string, err error) {
 	if t, err = completed(file, t); err != nil {
 		return nil, err
 	}
@@ -147,11 +152,21 @@ func remoteFolders(ctx context.Context, file string, t config.Target, create boo
 	}
 	defer b.Close()
 
+	// If the bucket does not say whether it has versions, the recovery reports that.
+	list := b.List
+	if t, _ = Rewound(ctx, t, stolen); !t.AsOf.IsZero() {
+		bucket, err := machine.Bucket(t)
+		if err != nil {
+			return nil, err
+		}
+		list = bucket.AsOf(t.AsOf, []string{targetFolder + "-"}, func(string) bool { return false }).List
+	}
+
 	// Each round reads one name, and then skips the rest of its folder.
 	errFound := errors.New("found an object")
 	last := ""
 	for range maxRemoteFolders {
-		err := b.List(ctx, targetFolder+"-", last, func(o upstream.Info) error {
+		err := list(ctx, targetFolder+"-", last, func(o upstream.Info) error {
 			last = o.Name
 			return errFound
 		})
@@ -185,7 +200,7 @@ func OwnTarget(
 	ctx context.Context, file string, t config.Target, keys ...seal.Key,
 ) (own config.Target, shared bool, err error) {
 	const create = true
-	all, err := findAt(ctx, file, t, create)
+	all, err := findAt(ctx, file, t, create, time.Time{})
 	if err != nil {
 		return own, false, fmt.Errorf("%s: %w", t.Name, err)
 	}

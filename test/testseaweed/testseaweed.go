@@ -15,8 +15,8 @@ import (
 	"coffer/test/testuser"
 )
 
-// Start starts a server on loopback that runs until t ends. Starting takes several seconds, so subtests should share
-// one. The result's NewKey method works only with MinIO.
+// Start starts a server on loopback that runs until t ends. It may delay uploads during its first 15 seconds, so subtests
+// should share one. The result's NewKey method works only with MinIO.
 func Start(t testing.TB) *testminio.Server {
 	t.Helper()
 	program := testuser.Program(t, "weed")
@@ -50,7 +50,7 @@ func freePort(t testing.TB) string {
 	return port
 }
 
-// storesObjects reports whether an upload succeeds. The S3 port opens before the volume server is ready.
+// storesObjects reports whether an upload succeeds.
 func storesObjects(ctx context.Context, client *minio.Client) bool {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

@@ -6,7 +6,6 @@ import (
 	"net/http"
 	"slices"
 	"testing"
-	"time"
 
 	"coffer/test/backendtest"
 	"coffer/test/need"
@@ -56,8 +55,5 @@ func TestDeleteManyLocked(t *testing.T) {
 	}
 	if objects, _ := hidden(t, thief, c); objects != 5 {
 		t.Errorf("%d objects are hidden", objects)
-	}
-	if _, err := b.Extend(t.Context(), names[0], time.Time{}); !errors.Is(err, upstream.ErrNotExist) {
-		t.Errorf("a hidden object was extended: %v", err)
 	}
 }

@@ -1,13 +1,17 @@
 package s3
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"golang.org/x/sync/errgroup"
 
 	"coffer/upstream"
 )
@@ -17,7 +21,7 @@ import (
 // object only hides it.
 type Lock struct {
 	Mode   string // "governance" (some keys may override the lock), "compliance", or "": no lock
-	Days   int    // number of days from each write and each Extend
+	Days   int    // number of days from each write and each renewal
 	Prefix string // only names with this prefix are locked
 }
 
@@ -38,58 +42,136 @@ func (s *Backend) locks(name string) bool {
 	return s.lock.Mode != "" && strings.HasPrefix(name, s.lock.Prefix)
 }
 
-// Extend implements [upstream.Locker]. It does nothing until half of the initial lock period has passed.
-func (s *Backend) Extend(ctx context.Context, name string, written time.Time) (_ bool, err error) {
-	defer upstream.Describe(&err, "locking %q", name)
-
-	halfOfLock := time.Duration(s.lock.Days) * 12 * time.Hour
-	if !s.locks(name) || time.Since(written) < halfOfLock {
-		return false, nil
-	}
-	key, err := s.key(name)
-	if err != nil {
-		return false, err
-	}
-
-	mode := s.lock.mode()
-	until := s.lock.until()
-	options := minio.PutObjectRetentionOptions{Mode: &mode, RetainUntilDate: &until}
-	err = s.do(ctx, func() error { return s.core.PutObjectRetention(ctx, s.bucket, key, options) })
-
-	// This answer means that a delete marker hides the object.
-	if answerOf(err).Code == minio.MethodNotAllowed {
-		return false, fmt.Errorf("%w: %w", upstream.ErrNotExist, err)
-	}
-
-	// Accept a lock that is already longer. It cannot be shortened, and malware could exploit that error to block the
-	// renewal of all other locks.
-	if IsRefusal(err) {
-		if current, askErr := s.LockedUntil(ctx, name); askErr == nil && !current.Before(until) {
-			return false, nil
-		}
-	}
-	return err == nil, err
+// retention is the lock of one version, as the service reports it. The zero value means that there is none.
+type retention struct {
+	mode  minio.RetentionMode
+	until time.Time
 }
 
-// LockedUntil returns when the lock of an object ends. It is the zero time for an object that has never been locked.
+// end returns when r stops providing the protection that l asks for, or the zero time if it never did.
+func (l Lock) end(r retention) time.Time {
+	if r.mode != minio.Compliance && r.mode != l.mode() {
+		return time.Time{}
+	}
+	return r.until
+}
+
+// isDue reports whether r must be renewed.
+func (l Lock) isDue(r retention) bool {
+	return time.Until(l.end(r)) < time.Duration(l.Days)*12*time.Hour
+}
+
+// renewers is how many versions are renewed at the same time.
+const renewers = 8
+
+// Renew implements [upstream.Locker]. It sends one request for each version, and two more for each renewal.
+func (s *Backend) Renew(ctx context.Context, prefix string, needed func(name string) bool) (time.Time, error) {
+	earliest := s.lock.until()
+	var refused error
+	var mu sync.Mutex // protects earliest and refused
+
+	group, groupCtx := errgroup.WithContext(ctx)
+	group.SetLimit(renewers)
+	renew := func(o minio.ObjectInfo) error {
+		until, err := s.renewVersion(groupCtx, o.Key, o.VersionID)
+		mu.Lock()
+		defer mu.Unlock()
+		switch {
+		case errors.Is(err, upstream.ErrNotExist):
+			// A prune may have deleted the version since it was listed. A check reports it if it is needed.
+		case IsRefusal(err), errors.Is(err, upstream.ErrNotLocked):
+			// An attacker could otherwise plant one such version to let all later locks expire.
+			refused = cmp.Or(refused, fmt.Errorf("version %s of %q is %w", o.VersionID, o.Key, asNotLocked(err)))
+		case err != nil:
+			return fmt.Errorf("locking %q: %w", o.Key, err)
+		case until.Before(earliest):
+			earliest = until
+		}
+		return nil
+	}
+
+	listErr := s.eachVersion(groupCtx, prefix, func(name string, o minio.ObjectInfo) {
+		if !o.IsDeleteMarker && s.locks(name) && needed(name) {
+			group.Go(func() error { return renew(o) })
+		}
+	})
+
+	// The group's error takes precedence, because it is what stopped the listing.
+	renewErr := group.Wait()
+	if err := cmp.Or(renewErr, listErr, refused); err != nil {
+		return time.Time{}, err
+	}
+	return earliest, nil
+}
+
+// asNotLocked returns err as an [upstream.ErrNotLocked].
+func asNotLocked(err error) error {
+	if errors.Is(err, upstream.ErrNotLocked) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", upstream.ErrNotLocked, err)
+}
+
+// renewVersion renews the lock of one version if it is due, and returns the end of the lock as read from the service.
+func (s *Backend) renewVersion(ctx context.Context, key, version string) (time.Time, error) {
+	was, err := s.retention(ctx, key, version)
+	if err != nil || !s.lock.isDue(was) {
+		return was.until, err
+	}
+
+	// A compliance lock can be extended, but not weakened.
+	mode := s.lock.mode()
+	if was.mode == minio.Compliance && time.Now().Before(was.until) {
+		mode = minio.Compliance
+	}
+	options := minio.PutObjectRetentionOptions{VersionID: version, Mode: &mode, RetainUntilDate: new(s.lock.until())}
+	put := func() error { return s.core.PutObjectRetention(ctx, s.bucket, key, options) }
+	err = s.do(ctx, put)
+
+	// Replacing a governance lock may count as bypassing it, and always does if that lock is longer.
+	if IsRefusal(err) && was.mode == minio.Governance {
+		options.GovernanceBypass = true
+		err = s.do(ctx, put)
+	}
+	if err != nil && !IsRefusal(err) {
+		return time.Time{}, err
+	}
+
+	// Only the result counts, since another machine may have renewed the lock in the meantime.
+	now, readErr := s.retention(ctx, key, version)
+	if readErr == nil && s.lock.isDue(now) {
+		return time.Time{}, cmp.Or(err, upstream.ErrNotLocked)
+	}
+	return now.until, readErr
+}
+
+// LockedUntil returns when the lock of an object's current version ends. It is the zero time if that version has no
+// lock, or a weaker one than is configured.
 func (s *Backend) LockedUntil(ctx context.Context, name string) (time.Time, error) {
 	key, err := s.key(name)
 	if err != nil {
 		return time.Time{}, err
 	}
-
-	var until *time.Time
-	err = s.do(ctx, func() (err error) {
-		_, until, err = s.core.GetObjectRetention(ctx, s.bucket, key, "")
-		return err
-	})
-	if err != nil && answerOf(err).Code != "NoSuchObjectLockConfiguration" {
+	r, err := s.retention(ctx, key, "")
+	if err != nil {
 		return time.Time{}, fmt.Errorf("reading the lock of %q: %w", name, err)
 	}
-	if until == nil {
-		return time.Time{}, nil
+	return s.lock.end(r), nil
+}
+
+// retention reads the lock of a version, or of the current one if version is "".
+func (s *Backend) retention(ctx context.Context, key, version string) (r retention, err error) {
+	err = s.do(ctx, func() error {
+		mode, until, err := s.core.GetObjectRetention(ctx, s.bucket, key, version)
+		if mode != nil && until != nil {
+			r = retention{mode: *mode, until: *until}
+		}
+		return err
+	})
+	if code := answerOf(err).Code; code == "NoSuchObjectLockConfiguration" || code == "ObjectLockConfigurationNotFoundError" {
+		return retention{}, nil
 	}
-	return *until, nil
+	return r, err
 }
 
 // removableVersion returns the ID of an object's current version, or "" if a retention period or legal hold protects

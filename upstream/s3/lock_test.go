@@ -3,7 +3,9 @@ package s3_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
+	"math"
 	"strings"
 	"testing"
 	"time"
@@ -30,7 +32,8 @@ func onLockingServers(t *testing.T, test func(*testing.T, *testminio.Server)) {
 func TestObjectLock(t *testing.T) {
 	onLockingServers(t, func(t *testing.T, server *testminio.Server) {
 		t.Run("writes", func(t *testing.T) { testLock(t, server) })
-		t.Run("extend", func(t *testing.T) { testExtend(t, server) })
+		t.Run("renewal", func(t *testing.T) { testRenew(t, server) })
+		t.Run("versions", func(t *testing.T) { testRenewLocksEachVersion(t, server) })
 		t.Run("plain bucket", func(t *testing.T) { testLockNeedsBucket(t, server) })
 		t.Run("full pack", func(t *testing.T) { testPastReadsFullPack(t, server) })
 	})
@@ -116,37 +119,84 @@ func testLock(t *testing.T, server *testminio.Server) {
 	}
 }
 
-// testExtend extends the lock of needed objects.
-func testExtend(t *testing.T, server *testminio.Server) {
-	b, client, c := lockedBucket(t, server, "compliance")
-	short := c
-	short.Lock.Days = 1
-	before, err := s3.Open(t.Context(), short)
+func everything(string) bool { return true }
+
+// daysLeft returns the mode of a version's lock, and the days until it ends, rounded.
+func daysLeft(t *testing.T, client *minio.Client, c s3.Config, name, version string) (minio.RetentionMode, int) {
+	t.Helper()
+	mode, until, err := client.GetObjectRetention(t.Context(), c.Bucket, c.Prefix+name, version)
+	if err != nil {
+		t.Fatalf("the lock of %s: %v", name, err)
+	}
+	return *mode, inDays(*until)
+}
+
+func inDays(until time.Time) int { return int(math.Round(time.Until(until).Hours() / 24)) }
+
+// putLocked stores a version with the given lock, or with none if days is 0, and returns its ID.
+func putLocked(t *testing.T, client *minio.Client, c s3.Config, name string, mode minio.RetentionMode, days int) string {
+	t.Helper()
+	options := minio.PutObjectOptions{SendContentMd5: true}
+	if days > 0 {
+		options.Mode = mode
+		options.RetainUntilDate = time.Now().AddDate(0, 0, days).UTC().Truncate(time.Second)
+	}
+	stored, err := client.PutObject(t.Context(), c.Bucket, c.Prefix+name, strings.NewReader("x"), 1, options)
 	if err != nil {
 		t.Fatal(err)
 	}
-	backendtest.Put(t, before, "repo/pack", backendtest.Bytes(100), upstream.PutOptions{})
-	until := func() time.Time {
-		_, at, err := client.GetObjectRetention(t.Context(), c.Bucket, c.Prefix+"repo/pack", "")
-		if err != nil {
-			t.Fatal(err)
+	return stored.VersionID
+}
+
+// A lock of 30 days is renewed when fewer than 15 are left, however recently the object was written.
+func testRenew(t *testing.T, server *testminio.Server) {
+	b, client, c := lockedBucket(t, server, "compliance")
+	want := map[int]int{14: 30, 16: 16, 100: 100}
+	for days := range want {
+		putLocked(t, client, c, fmt.Sprint("repo/", days), minio.Compliance, days)
+	}
+	putLocked(t, client, c, "repo/unneeded", minio.Compliance, 1)
+
+	until, err := b.Locker().Renew(t.Context(), "repo/", func(name string) bool { return name != "repo/unneeded" })
+	if err != nil || inDays(until) != 16 {
+		t.Errorf("locked until %v, %v; want 16 days", until, err)
+	}
+	for days, left := range want {
+		if _, got := daysLeft(t, client, c, fmt.Sprint("repo/", days), ""); got != left {
+			t.Errorf("a lock of %d days now has %d, want %d", days, got, left)
 		}
-		return *at
 	}
-	if left := time.Until(until()); left > 25*time.Hour {
-		t.Fatalf("locked for %v", left)
+	if _, got := daysLeft(t, client, c, "repo/unneeded", ""); got != 1 {
+		t.Errorf("the unneeded object is locked for %d days", got)
 	}
-	if done, err := b.Extend(t.Context(), "repo/pack", time.Now().Add(-14*24*time.Hour)); err != nil || done {
-		t.Errorf("with 16 of 30 days left: extended %t, %v; want false", done, err)
+}
+
+// An attacker covers the real version with others that have a weaker lock, and then hides them all.
+func testRenewLocksEachVersion(t *testing.T, server *testminio.Server) {
+	b, client, c := lockedBucket(t, server, "compliance")
+	versions := []string{
+		putLocked(t, client, c, "repo/pack", minio.Compliance, 1),
+		putLocked(t, client, c, "repo/pack", "", 0),
+		putLocked(t, client, c, "repo/pack", minio.Governance, 3650),
 	}
-	if done, err := b.Extend(t.Context(), "repo/pack", time.Now().Add(-16*24*time.Hour)); err != nil || !done {
-		t.Fatalf("with 14 of 30 days left: extended %t, %v; want true", done, err)
+	if until, err := b.LockedUntil(t.Context(), "repo/pack"); err != nil || !until.IsZero() {
+		t.Errorf("a governance lock counts until %v, %v", until, err)
 	}
-	if left := time.Until(until()); left < 29*24*time.Hour {
-		t.Errorf("extended to %v", left)
+	if err := client.RemoveObject(t.Context(), c.Bucket, c.Prefix+"repo/pack", minio.RemoveObjectOptions{}); err != nil {
+		t.Fatal(err)
 	}
-	if b.Locker() == nil {
-		t.Error("Locker returns nil, so a prune would extend no lock")
+
+	if until, err := b.Renew(t.Context(), "repo/", everything); err != nil || inDays(until) != 30 {
+		t.Errorf("locked until %v, %v; want 30 days", until, err)
+	}
+	for i, version := range versions {
+		if mode, days := daysLeft(t, client, c, "repo/pack", version); mode != minio.Compliance || days != 30 {
+			t.Errorf("version %d has a %s lock for %d days", i, mode, days)
+		}
+		options := minio.RemoveObjectOptions{VersionID: version, GovernanceBypass: true}
+		if client.RemoveObject(t.Context(), c.Bucket, c.Prefix+"repo/pack", options) == nil {
+			t.Errorf("version %d was deleted", i)
+		}
 	}
 }
 

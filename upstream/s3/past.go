@@ -51,8 +51,8 @@ func (p *Past) load(ctx context.Context) ([]pastObject, error) {
 
 	histories := make(map[string]*history)
 	for _, prefix := range p.prefixes {
-		if err := p.live.do(ctx, func() error { return p.listVersions(ctx, prefix, histories) }); err != nil {
-			return nil, fmt.Errorf("listing the versions of %q: %w", prefix, err)
+		if err := p.listVersions(ctx, prefix, histories); err != nil {
+			return nil, err
 		}
 	}
 
@@ -88,15 +88,9 @@ type version struct {
 }
 
 // listVersions fills the histories map with the version history of each object under prefix. It keeps only the versions
-// just before and just after the view's point in time, plus the current ETag. It is safe to retry after an error.
+// just before and just after the view's point in time, plus the current ETag.
 func (p *Past) listVersions(ctx context.Context, prefix string, histories map[string]*history) error {
-	s := p.live
-	options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, WithVersions: true}
-	for o := range s.core.ListObjectsIter(ctx, s.bucket, options) {
-		if o.Err != nil {
-			return o.Err
-		}
-		name := strings.TrimPrefix(o.Key, s.prefix)
+	return p.live.eachVersion(ctx, prefix, func(name string, o minio.ObjectInfo) {
 		h := histories[name]
 		if h == nil {
 			h = new(history)
@@ -115,10 +109,26 @@ func (p *Past) listVersions(ctx context.Context, prefix string, histories map[st
 		case later && !v.deleted && (h.firstLater == nil || !v.time.After(h.firstLater.time)):
 			h.firstLater = v
 		}
-	}
+	})
+}
 
-	// The iterator returns no error when ctx is done.
-	return ctx.Err()
+// eachVersion calls fn for each version and delete marker below prefix. After a failed request the listing starts
+// over, so fn may see a version twice.
+func (s *Backend) eachVersion(ctx context.Context, prefix string, fn func(name string, o minio.ObjectInfo)) (err error) {
+	defer upstream.Describe(&err, "listing the versions of %q", prefix)
+
+	options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: true, WithVersions: true}
+	return s.do(ctx, func() error {
+		for o := range s.core.ListObjectsIter(ctx, s.bucket, options) {
+			if o.Err != nil {
+				return o.Err
+			}
+			fn(strings.TrimPrefix(o.Key, s.prefix), o)
+		}
+
+		// The iterator returns no error when ctx is done.
+		return ctx.Err()
+	})
 }
 
 func byName(o pastObject, name string) int { return strings.Compare(o.Name, name) }

@@ -3,6 +3,7 @@ package s3_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"os"
 	"regexp"
 	"strings"
@@ -77,10 +78,11 @@ func TestAppendOnlyPolicy(t *testing.T) {
 	if _, err := b.Put(t.Context(), "repo/long", bytes.NewReader(data), -1, upstream.PutOptions{}); err != nil {
 		t.Error(err)
 	}
-	if done, err := b.Extend(t.Context(), "repo/pack", time.Time{}); err != nil || !done {
-		t.Errorf("extended: %t, %v", done, err)
+	putLocked(t, owner, c, "repo/old", minio.Governance, 1)
+	if until, err := b.Renew(t.Context(), "repo/", everything); err != nil || inDays(until) != 30 {
+		t.Errorf("locked until %v, %v", until, err)
 	}
-	if names := backendtest.List(t, b, "", ""); len(names) != 2 {
+	if names := backendtest.List(t, b, "", ""); len(names) != 3 {
 		t.Errorf("stored: %q", names)
 	}
 
@@ -105,7 +107,7 @@ func TestAppendOnlyPolicy(t *testing.T) {
 			t.Errorf("%s: a version was removed: %v", o.Key, err)
 		}
 	}
-	if versions != 2 {
+	if versions != 3 {
 		t.Errorf("%d versions", versions)
 	}
 	if err := thief.SuspendVersioning(t.Context(), c.Bucket); err == nil {
@@ -113,5 +115,34 @@ func TestAppendOnlyPolicy(t *testing.T) {
 	}
 	if err := thief.SetBucketLifecycle(t.Context(), c.Bucket, nil); err == nil {
 		t.Error("the lifecycle rules were changed")
+	}
+}
+
+// A version that cannot be locked must be reported, and must not stop the renewal of the others.
+func TestRenewContinuesAfterRefusal(t *testing.T) {
+	need.Slow(t)
+	server := testminio.Start(t)
+	_, owner, c := lockedBucket(t, server, "compliance")
+	const later = 30
+	putLocked(t, owner, c, "repo/a", "", 0)
+	for i := range later {
+		putLocked(t, owner, c, fmt.Sprint("repo/z", i), minio.Compliance, 1)
+	}
+
+	user := server.NewKey(t, "limited", `{"Version": "2012-10-17", "Statement": [
+		{"Effect": "Allow", "Resource": "arn:aws:s3:::*", "Action": "s3:*"},
+		{"Effect": "Deny", "Resource": "arn:aws:s3:::*/*repo/a", "Action": "s3:PutObjectRetention"}]}`)
+	c.AccessKey, c.SecretKey = user.Access, s3.NewSecret(user.Secret)
+	b, err := s3.Open(t.Context(), c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.Renew(t.Context(), "repo/", everything); !errors.Is(err, upstream.ErrNotLocked) {
+		t.Errorf("a version that cannot be locked gives %v", err)
+	}
+	for i := range later {
+		if _, days := daysLeft(t, owner, c, fmt.Sprint("repo/z", i), ""); days != 30 {
+			t.Fatalf("a later object is locked for %d days", days)
+		}
 	}
 }

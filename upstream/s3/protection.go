@@ -2,7 +2,6 @@ package s3
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -57,11 +56,10 @@ const (
 	accessTestLock = 20 * time.Minute
 )
 
-// CanDestroy reports whether the access key can permanently destroy a newly written object. It uploads a test object
-// in the configured lock mode and tries to delete that version, first normally and then by bypassing governance mode.
+// CanDestroy reports whether the access key was able to destroy a newly written object. It uploads a test object in
+// the configured lock mode and tries to delete that version, first normally and then by bypassing governance mode.
 //
-// Without object lock, a key could also destroy objects by changing the bucket's lifecycle rules or versioning.
-// CanDestroy does not test for those permissions.
+// A false result proves nothing, because the service may offer other ways to destroy a version.
 func (s *Backend) CanDestroy(ctx context.Context) (_ bool, err error) {
 	defer upstream.Describe(&err, "testing whether the access key can destroy backups")
 
@@ -106,37 +104,4 @@ func (s *Backend) CanDestroy(ctx context.Context) (_ bool, err error) {
 	// Hide the object if possible, so that a lifecycle rule frees it.
 	_, err = remove(minio.RemoveObjectOptions{})
 	return false, err
-}
-
-// AcceptsBackdating uploads a test object to find out whether a client can set an object's modification time, as
-// MinIO allows for replication. If so, a point-in-time view ([Past]) cannot tell a backdated version from one that
-// really is old.
-func (s *Backend) AcceptsBackdating(ctx context.Context) (_ bool, err error) {
-	defer upstream.Describe(&err, "testing whether objects can be backdated")
-
-	// The service sorts versions by time, so only a new name is certain to show this one.
-	key := s.prefix + "coffer-test/" + rand.Text()
-	const age = 24 * time.Hour
-	options := minio.PutObjectOptions{SendContentMd5: true}
-	options.Internal.SourceMTime = time.Now().Add(-age)
-
-	var found minio.ObjectInfo
-	err = s.do(ctx, func() (err error) {
-		if _, err = s.core.Client.PutObject(ctx, s.bucket, key, strings.NewReader("x"), 1, options); err == nil {
-			found, err = s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
-		}
-		return err
-	})
-	if IsRefusal(err) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-
-	err = s.do(ctx, func() error { return s.core.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{}) })
-	if IsRefusal(err) {
-		err = nil // the access key need not be able to delete
-	}
-	return time.Since(found.LastModified) > age/2, err
 }

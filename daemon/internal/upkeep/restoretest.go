@@ -98,7 +98,7 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 		files += n
 		bad += wrong
 
-		if server, ok := apps.Of(folder); ok && s.IsStream() {
+		if server, ok := apps.Of(folder); ok && !folder.Unapproved && s.IsStream() {
 			if err := testDump(ctx, repo, s, server, &dumps); err != nil {
 				return Result{}, err
 			}

@@ -128,7 +128,7 @@ func thenParity(do work) work {
 
 // forEachRepo runs maintenance on a target's repositories, of which there is one per key. It calls the first callback
 // on the active repository and returns its text. It calls the second, if not nil, on all the rest, which still need
-// checks and object lock renewal.
+// maintenance.
 //
 // It continues after errors. It returns the last [Damage] error if there is one, and otherwise the first error.
 func forEachRepo(ctx context.Context, repos []*machine.Repository, inUse, others step) (result string, err error) {
@@ -155,20 +155,23 @@ func forEachRepo(ctx context.Context, repos []*machine.Repository, inUse, others
 	return result, err
 }
 
-// cleanTarget expires and prunes snapshots in each of a target's repositories. If the access key cannot delete, it only
-// extends the object locks.
+// cleanTarget expires and prunes snapshots in each of a target's repositories, unless the access key cannot delete. It
+// then renews the object locks.
 func (k keeper) cleanTarget(
 	ctx context.Context, t *machine.Target, repos []*machine.Repository, _ Part,
 ) (Result, error) {
 	// The MayDelete probe fails on a full target, where pruning is needed most, so ignore its error. The prune will
 	// report any other cause.
-	clean := k.clean
-	if mayDelete, err := t.Immutability().MayDelete(ctx); err == nil && !mayDelete {
-		clean = func(ctx context.Context, repo *backup.Repo) (string, error) {
-			return "no space was freed because the access key may not delete", repo.Relock(ctx)
-		}
+	text := "no space was freed because the access key may not delete"
+	var err error
+	if mayDelete, probeErr := t.Immutability().MayDelete(ctx); probeErr != nil || mayDelete {
+		text, err = forEachRepo(ctx, repos, k.clean, k.clean)
 	}
-	text, err := forEachRepo(ctx, repos, clean, clean)
+
+	// Renew the locks even if the prune failed, since an attacker can make it fail.
+	if _, renewErr := t.Immutability().Renew(ctx); renewErr != nil {
+		err = errors.Join(err, renewErr)
+	}
 	return Result{Text: text}, err
 }
 
@@ -184,14 +187,7 @@ func (k keeper) clean(ctx context.Context, repo *backup.Repo) (string, error) {
 		}
 		r, err := repo.Forget(ctx, snapshot.ForgetOptions{Keep: keep, Source: folder.Name, Pins: pins})
 		if err != nil {
-			err = fmt.Errorf("forgetting old backups of %s: %w", folder.Name, err)
-
-			// Object locks are normally extended by the prune below. Extend them here too, or an attacker could
-			// provoke this error to make them expire.
-			if relockErr := repo.Relock(ctx); relockErr != nil {
-				err = fmt.Errorf("%w; extending the object locks: %w", err, relockErr)
-			}
-			return "", err
+			return "", fmt.Errorf("forgetting old backups of %s: %w", folder.Name, err)
 		}
 		forgotten += len(r.Removed)
 	}

@@ -150,55 +150,6 @@ func TestClean(t *testing.T) {
 	wantFound(t, err, "is missing 1 backup")
 }
 
-var (
-	errPut    = errors.New("no writes")
-	errExtend = errors.New("no locks")
-)
-
-// refusingBackend locks objects. If refuses is set, it can neither write objects nor extend their locks.
-type refusingBackend struct {
-	upstream.Backend
-	refuses bool
-}
-
-func (b *refusingBackend) Put(
-	ctx context.Context, name string, r io.Reader, size int64, o upstream.PutOptions,
-) (upstream.Info, error) {
-	if b.refuses {
-		return upstream.Info{}, errPut
-	}
-	return b.Backend.Put(ctx, name, r, size, o)
-}
-
-func (b *refusingBackend) Locker() upstream.Locker { return b }
-
-func (b *refusingBackend) Extend(context.Context, string, time.Time) (bool, error) {
-	if b.refuses {
-		return false, errExtend
-	}
-	return false, nil
-}
-
-func TestCleanReportsBothErrors(t *testing.T) {
-	h := newHome(t)
-	backend := &refusingBackend{Backend: h.backend}
-	var err error
-	h.repo, err = backup.Open(backup.Config{Backend: backend, Keys: seal.NewKey().Keys(seal.NewID())})
-	if err != nil {
-		t.Fatal(err)
-	}
-	for i := range 3 {
-		h.write("file", fmt.Sprint("version ", i))
-		h.backup("laptop", time.Date(2026, 3, 1+i, 12, 0, 0, 0, time.UTC))
-	}
-
-	h.c.Keep = config.Keep{Daily: 1}
-	backend.refuses = true
-	if _, err := h.run("prune"); !errors.Is(err, errPut) || !errors.Is(err, errExtend) {
-		t.Errorf("got %v", err)
-	}
-}
-
 // TestRead: each check reads a part of the data. Together, they read everything, and find a flipped byte.
 func TestRead(t *testing.T) {
 	need.Slow(t)
