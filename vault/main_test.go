@@ -30,6 +30,9 @@ type world struct {
 	card client.Card
 }
 
+// The tests run dozens of servers in one process. On a busy machine, an answer can take longer than a client waits.
+func init() { friends.Timeout = 30 * time.Second }
+
 func newWorld(t *testing.T, friends int) *world {
 	t.Helper()
 	t.Parallel()

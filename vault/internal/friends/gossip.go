@@ -19,10 +19,11 @@ import (
 	"coffer/vault/protocol"
 )
 
+// Timeout applies to connecting and to requests that do not wait for Raft. It allows for satellite links, which need
+// three seconds. It is a variable for tests.
+var Timeout = 5 * time.Second
+
 const (
-	// Timeout applies to connecting and to requests that do not wait for Raft. It allows for satellite links, which
-	// need three seconds.
-	Timeout = 5 * time.Second
 	// headStart is how long the last working addresses are tried before any others.
 	headStart = 300 * time.Millisecond
 	// retryLimit is how long each exchange spends trying the advertised address of a server that is already known at
