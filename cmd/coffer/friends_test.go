@@ -302,7 +302,7 @@ func TestVoteMovesToNewKey(t *testing.T) {
 	const oldKey = "○ Your old key still has your vote"
 	f.says(ben.coffer(exitOK, "key", "replace", "--paper-key", filepath.Join(t.TempDir(), "key")), oldKey)
 	f.says(ben.coffer(exitFailed, "status"), oldKey) // it fails because no service runs
-	f.says(ben.coffer(exitFailed, "status", "--json"), "your old key still has your vote")
+	f.says(ben.coffer(exitFailed, "status", "--json"), "Your old key still has your vote")
 	f.says(ben.coffer(exitOK, "friends"), oldKey+`…"coffer friends invite Ben"`)
 
 	f.says(ben.joins(exitOK, anna.invites("Ben")), "○ Your new key needs your server.")
