@@ -12,6 +12,7 @@ import (
 
 	"coffer/backup"
 	"coffer/backup/maintenance"
+	"coffer/internal/config"
 	"coffer/internal/problem"
 	"coffer/machine"
 	"coffer/machine/history"
@@ -51,6 +52,13 @@ func (h *home) edit(change func(text string) string) {
 	text, err := os.ReadFile(h.File)
 	testfiles.Must(h.t, err)
 	testfiles.Must(h.t, os.WriteFile(h.File, []byte(change(string(text))), 0o600))
+	h.reopen()
+}
+
+// change is like edit for the parsed settings.
+func (h *home) change(change func(*config.User)) {
+	h.t.Helper()
+	testfiles.Must(h.t, config.Edit(h.File, change))
 	h.reopen()
 }
 
@@ -251,6 +259,19 @@ func TestProblemsComeAndGo(t *testing.T) {
 				testfiles.Must(h.t, err)
 				h.reopen()
 			},
+		},
+		"a new key is not in use": {problem.Key, problem.Warning,
+			func(h *home) {
+				_, err := h.Ring.Next()
+				testfiles.Must(h.t, err)
+			},
+			func(h *home) { testfiles.Must(h.t, h.Ring.DropNext()) },
+		},
+		"unapproved commands": {KindUnapproved, problem.Error,
+			func(h *home) {
+				h.change(func(u *config.User) { u.Folders[0].Before, u.Folders[0].Unapproved = "true", true })
+			},
+			func(h *home) { h.change(func(u *config.User) { u.Folders[0].Unapproved = false }) },
 		},
 		"obsolete setting": {KindObsolete, problem.Warning,
 			func(h *home) { h.edit(func(text string) string { return oldSetting + text }) },
