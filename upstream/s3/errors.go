@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -24,7 +25,7 @@ var (
 	errCallback = errors.New("callback failed")
 	errNoBucket = errors.New("bucket does not exist")
 	errRange    = errors.New("range is outside of the object")
-	errWebPage  = errors.New("the response is a web page")
+	errForeign  = errors.New("the response does not identify an S3 service")
 	errIdle     = errors.New("no progress")
 )
 
@@ -62,7 +63,7 @@ func classify(ctx context.Context, err error) error {
 		return own
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case errors.Is(err, errWebPage), isNotFromS3(err):
+	case errors.Is(err, errForeign), isNotFromS3(err):
 		return notFromS3(err)
 	case errors.As(err, &answer):
 		return classifyAnswer(answer, err)
@@ -228,16 +229,50 @@ func isNotFromS3(err error) bool {
 func notFromS3(err error) error {
 	err = errhint.Reword(errors.Join(upstream.ErrUnavailable, err), "the response is not from an S3 service")
 	return errhint.With(err,
-		"This network may require you to log in: open any web page. Otherwise, check the address of the target.")
+		"This network may require you to log in: open any web page. "+
+			"Otherwise, check the address of the target, and that its server is running.")
 }
 
-// isWebPage reports whether a response is an HTML page from something other than S3, such as a captive portal's login
-// page. Only 404 and statuses below 400 count, because only they could be mistaken for a valid result. Empty
-// responses do not count, because Google labels its own as HTML.
-func isWebPage(resp *http.Response) bool {
-	isHTML := strings.Contains(strings.ToLower(resp.Header.Get("Content-Type")), "html") && resp.ContentLength != 0
-	misleads := resp.StatusCode < http.StatusBadRequest || resp.StatusCode == http.StatusNotFound
-	return isHTML && misleads && resp.Header.Get("X-Amz-Request-Id") == ""
+// isForeign reports whether a response could be mistaken for a result, although it may come from something other than
+// the S3 service, such as a captive portal or a reverse proxy whose server is restarting. It may replace resp.Body with
+// an equivalent one.
+func isForeign(req *http.Request, resp *http.Response) bool {
+	kind := strings.ToLower(resp.Header.Get("Content-Type"))
+	switch {
+	case resp.Header.Get("X-Amz-Request-Id") != "":
+		return false
+	case resp.StatusCode != http.StatusNotFound:
+		// Google labels its empty responses as HTML.
+		return resp.StatusCode < http.StatusBadRequest && strings.Contains(kind, "html") && resp.ContentLength != 0
+	case req.Method == http.MethodHead:
+		// There is no body to examine; see [Backend.confirmAbsence].
+		return !strings.HasPrefix(kind, "application/xml")
+	}
+
+	// minio-go takes any 404 for a missing object, so require an S3 error document.
+	text, err := io.ReadAll(io.LimitReader(resp.Body, 64<<10))
+	resp.Body = body{resp.Body, bytes.NewReader(text).Read}
+	var answer minio.ErrorResponse
+	return err != nil || xml.Unmarshal(text, &answer) != nil || answer.Code == ""
+}
+
+// confirmAbsence examines the error of a HEAD request. If its response was not recognizably from the service, a GET
+// request for key, whose response has an error document, decides whether the object or the bucket is missing.
+func (s *Backend) confirmAbsence(ctx context.Context, key, version string, headErr error) error {
+	if !errors.Is(headErr, errForeign) {
+		return headErr
+	}
+
+	options := rangeOptions(0, 1)
+	options.VersionID = version
+	r, _, _, err := s.core.GetObject(ctx, s.bucket, key, options)
+	if err == nil {
+		return errors.Join(headErr, r.Close())
+	}
+	if answerOf(err).StatusCode == http.StatusNotFound {
+		return err
+	}
+	return headErr
 }
 
 // isUntrusted reports whether err is a TLS failure that retrying cannot fix.

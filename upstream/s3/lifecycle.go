@@ -32,7 +32,7 @@ func (s *Backend) checkClass() error {
 func (s *Backend) HasVersionID(ctx context.Context, name string) (bool, error) {
 	var found minio.ObjectInfo
 	err := s.do(ctx, func() (err error) {
-		found, err = s.core.StatObject(ctx, s.bucket, s.prefix+name, minio.StatObjectOptions{})
+		found, err = s.headObject(ctx, s.prefix+name, "")
 		return err
 	})
 	if err != nil {

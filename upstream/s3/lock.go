@@ -180,7 +180,7 @@ func (s *Backend) retention(ctx context.Context, key, version string) (r retenti
 func (s *Backend) removableVersion(ctx context.Context, key string) (version string, err error) {
 	var found minio.ObjectInfo
 	err = s.do(ctx, func() error {
-		found, err = s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{})
+		found, err = s.headObject(ctx, key, "")
 		return err
 	})
 	if err != nil {

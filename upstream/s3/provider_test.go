@@ -258,6 +258,50 @@ func TestCaptivePortal(t *testing.T) {
 	}
 }
 
+// A reverse proxy answers 404 while the server behind it restarts.
+func TestProxyWithoutRoute(t *testing.T) {
+	need.Slow(t)
+	b, w := openWire(t, -1)
+	for text, kind := range map[string]string{
+		"404 page not found\n": "text/plain; charset=utf-8", "": "", `{"message":"no route"}`: "application/json",
+	} {
+		w.reset(func(_ int, r *http.Request) (*http.Response, error) {
+			return page(r, 404, text, "Content-Type", kind), nil
+		}, nil)
+
+		_, getErr := backendtest.GetError(t, b, "object", 0, -1)
+		_, headErr := b.Head(t.Context(), "object")
+		for name, err := range map[string]error{
+			"get": getErr, "head": headErr, "open": b.Open(t.Context()), "delete": b.Delete(t.Context(), "object"),
+			"put":  putText(t, b, "object", upstream.PutOptions{}),
+			"list": b.List(t.Context(), "", "", func(upstream.Info) error { return nil }),
+		} {
+			if !errors.Is(err, upstream.ErrUnavailable) || errors.Is(err, upstream.ErrNotExist) {
+				t.Errorf("%q, %s: %v", text, name, err)
+			}
+		}
+	}
+}
+
+// A service whose responses to HEAD have no telling header can still report what is missing.
+func TestAbsenceWithoutHeaders(t *testing.T) {
+	need.Slow(t)
+	c := s3Config(t, testminio.Start(t))
+	c.Retries, c.Region = -1, "us-east-1"
+	c.Transport = &wire{after: func(_ int, r *http.Response) (*http.Response, error) {
+		r.Header.Del("X-Amz-Request-Id")
+		r.Header.Del("Content-Type")
+		return r, nil
+	}}
+	b, err := s3.Open(t.Context(), c) // finds the bucket missing, and creates it
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := b.Head(t.Context(), "object"); !errors.Is(err, upstream.ErrNotExist) {
+		t.Errorf("got %v, want ErrNotExist", err)
+	}
+}
+
 func TestServerIsDown(t *testing.T) {
 	_, err := s3.Open(t.Context(), s3.Config{
 		Endpoint: "http://127.0.0.1:1", Bucket: "bucket", AccessKey: "key", SecretKey: s3.NewSecret("secret"), Retries: -1,

@@ -97,6 +97,12 @@ func (s *Backend) check(ctx context.Context, create bool) (err error) {
 		if err == nil && !exists {
 			return errNoBucket
 		}
+
+		// Any key will do, but a missing object says nothing about the bucket.
+		confirmed := s.confirmAbsence(ctx, s.prefix+"coffer.json", "", err)
+		if answerOf(confirmed).Code == minio.NoSuchBucket {
+			return errNoBucket
+		}
 		return err
 	})
 	if errors.Is(err, errNoBucket) && create {
@@ -165,7 +171,7 @@ func (s *Backend) stat(ctx context.Context, name, version string) (_ upstream.In
 		return upstream.Info{}, err
 	}
 
-	found, err := s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{VersionID: version})
+	found, err := s.headObject(ctx, key, version)
 	if err != nil {
 		return upstream.Info{}, classify(ctx, err)
 	}
@@ -173,6 +179,12 @@ func (s *Backend) stat(ctx context.Context, name, version string) (_ upstream.In
 		return upstream.Info{}, fmt.Errorf("storage returned no size: %w", upstream.ErrDamaged)
 	}
 	return s3Info(name, found), nil
+}
+
+// headObject sends a HEAD request for a version of the object with the given full key.
+func (s *Backend) headObject(ctx context.Context, key, version string) (minio.ObjectInfo, error) {
+	found, err := s.core.StatObject(ctx, s.bucket, key, minio.StatObjectOptions{VersionID: version})
+	return found, s.confirmAbsence(ctx, key, version, err)
 }
 
 // s3Info converts the description of an object. Meta contains only the metadata that coffer has stored.

@@ -97,10 +97,6 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, cause
 	}
 	t.requests(req.Method, strconv.Itoa(resp.StatusCode/100)+"xx").Add(1)
-	if isWebPage(resp) {
-		defer cancel(nil)
-		return nil, errors.Join(errWebPage, resp.Body.Close())
-	}
 
 	a := &answer{
 		ReadCloser: resp.Body,
@@ -115,6 +111,9 @@ func (t *transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		a.room = math.MaxInt64
 	}
 	resp.Body = body{a, t.limits.Download(ctx, a).Read}
+	if isForeign(req, resp) {
+		return nil, errors.Join(errForeign, resp.Body.Close())
+	}
 	return resp, nil
 }
 
