@@ -181,6 +181,9 @@ func (a *App) backupByService(
 	return all, err
 }
 
+// interruptGrace is how long an interrupted backup may take to save its progress.
+const interruptGrace = 30 * time.Second
+
 // backupHere backs up each folder to each target without the service, and records the results for the
 // status. Failed backups are included in the results; an error is returned only if ctx is done.
 func (a *App) backupHere(
@@ -202,6 +205,7 @@ func (a *App) backupHere(
 			began := time.Now()
 			meter := a.meter(f.Name)
 			o.Progress = meter.Update
+			o.Grace = interruptGrace
 			s, report, err := save(ctx, f, o)
 			meter.Stop()
 			if ctx.Err() != nil {

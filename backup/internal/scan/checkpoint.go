@@ -33,6 +33,7 @@ import (
 
 const (
 	checkpointEvery = 30 * time.Minute
+	firstCheckpoint = time.Minute // see Options.First
 	lookForChanges  = time.Minute
 	maxChanged      = 100_000 // number of changed paths that a run remembers; the next run finds the other changes
 )
@@ -56,9 +57,8 @@ func (r *run) removeUnfinished(d *dirNode) {
 	delete(r.unfinished, d)
 }
 
-// startCheckpoints publishes checkpoints periodically until the returned function is called. A full checkpoint waits
-// for all packs to upload, which can take minutes, so a second goroutine saves small changed files between
-// checkpoints.
+// startCheckpoints publishes checkpoints periodically until the returned function is called. Full checkpoints are
+// rare and include changed files of any size, so a second goroutine saves small changed files between them.
 func (r *run) startCheckpoints() (end func()) {
 	if r.options.Checkpoint == nil {
 		return func() {}
@@ -67,9 +67,11 @@ func (r *run) startCheckpoints() (end func()) {
 	quit := make(chan struct{})
 	var work sync.WaitGroup
 
-	// loop calls save regularly. When stop is closed, it publishes a last checkpoint and ends the run.
-	loop := func(every time.Duration, stop <-chan struct{}, save func() error) {
-		tick := time.NewTicker(every)
+	// loop calls save at intervals that double from first to every. When stop is closed, it publishes a last checkpoint
+	// and ends the run.
+	loop := func(first, every time.Duration, stop <-chan struct{}, save func() error) {
+		interval := min(first, every)
+		tick := time.NewTicker(interval)
 		defer tick.Stop()
 		for {
 			select {
@@ -82,14 +84,22 @@ func (r *run) startCheckpoints() (end func()) {
 				r.writer.Fail(cmp.Or(r.checkpoint(), report.ErrStopped))
 				return
 			case <-tick.C:
+				if interval < every {
+					interval = min(2*interval, every)
+					tick.Reset(interval)
+				}
 				r.warn(save())
 			}
 		}
 	}
 
 	every := cmp.Or(r.options.Every, checkpointEvery)
-	work.Go(func() { loop(every, r.options.Stop, r.checkpoint) })
-	work.Go(func() { loop(min(every, lookForChanges), nil, r.saveChanged) })
+	first := every
+	if r.options.First {
+		first = firstCheckpoint
+	}
+	work.Go(func() { loop(first, every, r.options.Stop, r.checkpoint) })
+	work.Go(func() { loop(lookForChanges, min(every, lookForChanges), nil, r.saveChanged) })
 	return func() {
 		close(quit)
 		work.Wait()

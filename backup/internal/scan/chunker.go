@@ -95,7 +95,10 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 
 		// The pieces of a database and small files share segments.
 		small := file.paged || size <= int64(c.cutter.Params().Min)
-		if err := c.addChunk(rest[:n], small, ids); err != nil {
+
+		// Waiting for the connection must not hold the gate, or a checkpoint would have to wait for this chunk, too.
+		err := c.writer.Admit(n, func() error { return c.addChunk(rest[:n], small, ids) })
+		if err != nil {
 			return err
 		}
 		rest = rest[n:]

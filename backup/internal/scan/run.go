@@ -64,6 +64,7 @@ type Options struct {
 	// The run continues after an error. Nil: no checkpoints.
 	Checkpoint func(context.Context, *Result) error
 	Every      time.Duration   // interval of checkpoints; 0: 30 minutes
+	First      bool            // the source has no complete snapshot yet, so checkpoints begin sooner
 	Stop       <-chan struct{} // when closed, Run makes a last checkpoint and returns ErrStopped
 	Changed    func() []string // returns the absolute paths that changed since the last call; they are stored first
 

@@ -3,7 +3,10 @@ package store
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
+	"time"
 
 	"coffer/backup/internal/pack"
 	"coffer/seal"
@@ -28,10 +31,10 @@ type openPack struct {
 	out      *bytes.Buffer
 }
 
-// newPack starts a pack in out, reusing the buffer if it is large enough.
-func (s *Store) newPack(out *bytes.Buffer) *openPack {
+// newPack starts a pack of about limit bytes in out, reusing the buffer if it is large enough.
+func newPack(out *bytes.Buffer, limit int) *openPack {
 	// Unlike Grow, make does not touch new memory, so a small backup pays only for the pages it fills.
-	size := sealRoom + pack.Padded(s.format.PackSize+1<<10)
+	size := sealRoom + pack.Padded(limit+1<<10)
 	if out.Cap() < size {
 		*out = *bytes.NewBuffer(make([]byte, 0, size))
 	}
@@ -87,13 +90,44 @@ func (p *openPack) seal(keys *seal.Keys) error {
 	return nil
 }
 
-func (s *Store) putPack(ctx context.Context, n pack.Name, sealed []byte) error {
-	name := PackName(n)
+// unseal returns a reader for the segments of the sealed pack.
+func (p *openPack) unseal(ctx context.Context, keys *seal.Keys) (io.ReadCloser, error) {
+	sealed := bytes.NewReader(p.out.Bytes())
+	source := func(_ context.Context, off, n int64) (io.ReadCloser, error) {
+		return io.NopCloser(io.NewSectionReader(sealed, off, n)), nil
+	}
+	return seal.ReadStart(ctx, source, sealed.Size(), int64(p.size), keys, PackName(p.manifest.Name))
+}
+
+// errTooSlow means that an upload was abandoned because the pack is too large for the connection.
+var errTooSlow = errors.New("the upload takes too long")
+
+// putPack uploads a sealed pack. It returns errTooSlow only if the pack can be split.
+func (s *Store) putPack(ctx context.Context, p *openPack) error {
+	name := PackName(p.manifest.Name)
+	sealed := p.out.Bytes()
+
+	// Splitting helps only if the segments before the last one fill a pack.
+	segments := p.manifest.Segments
+	if p.size-int(segments[len(segments)-1].Stored) >= minPack {
+		// This is no deadline, because a bandwidth limit would fail as soon as it foresees one.
+		var cancel context.CancelCauseFunc
+		ctx, cancel = context.WithCancelCause(ctx)
+		defer cancel(nil)
+		defer time.AfterFunc(longestUpload, func() { cancel(errTooSlow) }).Stop()
+	}
 
 	// Nothing relies on a pack before an index object describes it.
 	o := upstream.PutOptions{Deferred: true}
-	if _, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
-		return fmt.Errorf("writing %s: %w", name, err)
+	end := s.pace.begin(len(sealed))
+	_, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o)
+	end(err == nil)
+	if err == nil {
+		return nil
 	}
-	return nil
+	if errors.Is(context.Cause(ctx), errTooSlow) {
+		s.pace.forget()
+		return errTooSlow
+	}
+	return fmt.Errorf("writing %s: %w", name, err)
 }

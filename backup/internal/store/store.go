@@ -105,6 +105,7 @@ type Store struct {
 	searching  sync.Mutex    // see noteLoss
 	segments   *segmentCache // recently read segments, with its own lock
 	nodes      local.Folder  // with its own lock
+	pace       pace          // with its own lock
 }
 
 // Encoding is the deterministic CBOR encoding used for documents.
@@ -210,10 +211,10 @@ func (s *Store) Cutter() *chunk.Cutter { return s.cutter.Clone() }
 // Hasher returns a hasher for the calling goroutine.
 func (s *Store) Hasher() *chunk.Hasher { return chunk.NewHasher(s.secret) }
 
-// Small reports whether content of this size, with this number of chunks, fills less than a quarter of a pack. A prune
-// merges such packs.
+// Small reports whether content of this size, with this number of chunks, is far from filling a pack even on a
+// slow connection. A prune merges such packs.
 func (s *Store) Small(size int64, chunks int) bool {
-	return size < int64(s.format.PackSize/4) && chunks < packChunks/4
+	return size < int64(min(s.format.PackSize/4, minPack)) && chunks < packChunks/4
 }
 
 // Segment returns the size in bytes up to which small files are batched into one segment, the unit of compression.

@@ -3,18 +3,25 @@ package store
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/pack"
 )
 
-// A Writer publishes an index object after this many packs, or after packs with this many chunks. This
-// limits the memory for packs that no index object describes yet.
+// A Writer publishes an index object after this many packs, after packs with this many chunks, or after this time. The
+// numbers limit the memory for packs that no index object describes yet, and the time limits what a killed backup has
+// to upload again.
 const (
 	indexPacks  = 32
 	indexChunks = 1 << 16
+	indexTime   = 20 * time.Second
 )
 
 // uploads is the maximum number of packs that a Writer holds in memory and uploads concurrently.
@@ -81,7 +88,9 @@ type Writer struct {
 	mu      sync.Mutex
 	claims  map[chunk.ID]struct{} // chunks in packs that are not uploaded yet
 	current *openPack
+	indexed time.Time  // when the last index object was due, or the Writer began
 	trees   treeBuffer // has its own lock, which is taken before mu
+	backlog backlog
 
 	working   workCount // unfinished jobs
 	uploading workCount // packs that are not durable yet
@@ -104,6 +113,7 @@ func (s *Store) NewRewriter(ctx context.Context, packs map[pack.Name]bool) *Writ
 		full:      make(chan *openPack),
 		free:      make(chan *bytes.Buffer, uploads),
 		claims:    make(map[chunk.ID]struct{}),
+		indexed:   time.Now(),
 		working:   newWorkCount(),
 		uploading: newWorkCount(),
 	}
@@ -139,9 +149,23 @@ func (w *Writer) Fail(err error) {
 	}
 }
 
+// Backlog returns the number of bytes that were submitted but have not been uploaded yet.
+func (w *Writer) Backlog() int64 { return w.backlog.size() }
+
+// Admit waits until the connection can take n more bytes, and calls submit, which may pass them to [Writer.Submit].
+// Without it, a Writer accepts as much as fits in its memory, which a slow connection may need many minutes for.
+func (w *Writer) Admit(n int, submit func() error) error {
+	if err := w.backlog.reserve(w.ctx, &w.store.pace, n); err != nil {
+		return err
+	}
+	defer w.backlog.add(-n)
+	return submit()
+}
+
 // Submit hands a job to the workers.
 func (w *Writer) Submit(j *Job) error {
 	w.working.add(1)
+	w.backlog.add(j.Size())
 	select {
 	case w.jobs <- j:
 		return nil
@@ -209,6 +233,7 @@ func (w *Writer) work() error {
 			}
 		}
 
+		w.backlog.add(-j.Size())
 		*j = Job{raw: j.raw[:0]}
 		jobs.Put(j)
 		w.working.add(-1)
@@ -255,20 +280,19 @@ func (w *Writer) claim(id chunk.ID) bool {
 	return true
 }
 
-// append adds a segment to the open pack. If the pack is full, append gives it to a sender and opens a new one. It
-// loops, because other workers may fill the new pack first.
+// append adds a segment to the open pack, and gives the pack to a sender if it is full. It loops, because other workers
+// may fill a new pack first.
 func (w *Writer) append(seg pack.Segment, body []byte) error {
 	seg.Stored = uint32(len(body))
 	for {
 		added, full := w.tryAppend(seg, body)
-		if added {
-			return nil
-		}
-
 		if full != nil {
 			if err := w.queueUpload(full); err != nil {
 				return err
 			}
+		}
+		if added {
+			return nil
 		}
 		if err := w.open(); err != nil {
 			return err
@@ -276,19 +300,31 @@ func (w *Writer) append(seg pack.Segment, body []byte) error {
 	}
 }
 
-// tryAppend adds a segment to the open pack, if there is one. If the segment does not fit, it detaches and returns
-// the full pack, which the caller must queue for upload.
+// tryAppend adds a segment to the open pack, if there is one and the segment fits. If that pack is full, or large
+// enough for the connection, tryAppend detaches and returns it, and the caller must queue it for upload.
 func (w *Writer) tryAppend(seg pack.Segment, body []byte) (added bool, full *openPack) {
+	_, enough := w.store.pace.limits()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	p := w.current
-	if p != nil && p.fits(w.store.format.PackSize, &seg, len(body)) {
+	added = p != nil && p.fits(w.store.format.PackSize, &seg, len(body))
+	if added {
 		p.add(seg, body)
+	}
+	if added && int64(p.size) < enough {
+		w.backlog.resting.Store(int64(p.size))
 		return true, nil
 	}
+	return added, w.detach()
+}
+
+// detach returns the open pack, or nil, and leaves w without one. The caller holds w.mu.
+func (w *Writer) detach() *openPack {
+	p := w.current
 	w.current = nil
-	return false, p
+	w.backlog.resting.Store(0)
+	return p
 }
 
 // open starts a new pack, unless another worker already has.
@@ -311,7 +347,7 @@ func (w *Writer) open() error {
 func (w *Writer) awaitEmptyPack() (*openPack, error) {
 	select {
 	case buf := <-w.free:
-		return w.store.newPack(buf), nil
+		return newPack(buf, w.store.format.PackSize), nil
 	case <-w.ctx.Done():
 		return nil, context.Cause(w.ctx)
 	}
@@ -320,6 +356,7 @@ func (w *Writer) awaitEmptyPack() (*openPack, error) {
 // queueUpload hands the pack p to an upload goroutine, blocking until one accepts it.
 func (w *Writer) queueUpload(p *openPack) error {
 	w.uploading.add(1)
+	w.backlog.add(p.size)
 	select {
 	case w.full <- p:
 		return nil
@@ -335,37 +372,91 @@ func (w *Writer) flush() error {
 	}
 
 	w.mu.Lock()
-	p := w.current
-	w.current = nil
+	p := w.detach()
 	w.mu.Unlock()
 
-	if p == nil || len(p.manifest.Segments) == 0 {
+	if p == nil {
+		return nil
+	}
+	if len(p.manifest.Segments) == 0 {
+		w.free <- p.out
 		return nil
 	}
 	return w.queueUpload(p)
 }
 
-// send runs one upload goroutine. It seals and uploads each full pack and then frees the pack's buffer. When enough
-// packs are uploaded, it writes an index object for them.
+// send runs one upload goroutine. It uploads each full pack and then frees the pack's buffer.
 func (w *Writer) send() error {
 	for p := range w.full {
-		if err := p.seal(w.store.keys); err != nil {
+		if err := w.upload(p); err != nil {
 			return err
 		}
-		if err := w.store.putPack(w.ctx, p.manifest.Name, p.out.Bytes()); err != nil {
-			return err
-		}
-
-		w.uploaded.Add(int64(p.out.Len()))
-		w.packs.Add(1)
-		w.notePackStored(p.manifest)
 		w.free <- p.out
-		if err := w.publish(indexPacks, indexChunks); err != nil {
-			return err
-		}
 		w.uploading.add(-1)
 	}
 	return nil
+}
+
+// upload seals and stores a pack, and writes an index object if one is due.
+func (w *Writer) upload(p *openPack) error {
+	if err := p.seal(w.store.keys); err != nil {
+		return err
+	}
+
+	err := w.store.putPack(w.ctx, p)
+	if errors.Is(err, errTooSlow) {
+		return w.uploadInPieces(p)
+	}
+	if err != nil {
+		return err
+	}
+
+	w.uploaded.Add(int64(p.out.Len()))
+	w.packs.Add(1)
+	w.notePackStored(p.manifest)
+	w.backlog.add(-p.size)
+	if w.indexIsDue() {
+		return w.publishAll()
+	}
+	return w.publish(indexPacks, indexChunks)
+}
+
+// uploadInPieces stores the segments of the sealed pack p in packs of the smallest size.
+func (w *Writer) uploadInPieces(p *openPack) error {
+	plain, err := p.unseal(w.ctx, w.store.keys)
+	if err != nil {
+		return fmt.Errorf("splitting a pack: %w", err)
+	}
+	defer plain.Close()
+
+	var body []byte
+	out := new(bytes.Buffer)
+	for rest := p.manifest.Segments; len(rest) > 0; {
+		piece := newPack(out, minPack)
+		for len(rest) > 0 && piece.size < minPack {
+			body = slices.Grow(body[:0], int(rest[0].Stored))[:rest[0].Stored]
+			if _, err := io.ReadFull(plain, body); err != nil {
+				return fmt.Errorf("splitting a pack: %w", err)
+			}
+			piece.add(rest[0], body)
+			rest = rest[1:]
+		}
+		if err := w.upload(piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// indexIsDue reports whether indexTime has passed since it last returned true.
+func (w *Writer) indexIsDue() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if time.Since(w.indexed) < indexTime {
+		return false
+	}
+	w.indexed = time.Now()
+	return true
 }
 
 // notePackStored adds an uploaded pack to the Store's chunk table. It then releases the reservations that kept other

@@ -34,6 +34,7 @@ func newStoreIn(t *testing.T, dir string) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
+	s.pace.rate = 1e9 // so that the first pack is not cut short to measure the connection
 	return s
 }
 

@@ -1,0 +1,142 @@
+package store
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// A Writer adapts to the connection by limiting its backlog, the data that it has accepted but not uploaded. Because
+// the limit is what the connection carries in a few seconds, requests end long before a reverse proxy's timeout, a
+// checkpoint has little to wait for, and an interruption wastes little.
+const (
+	// backlogTime is how long the upload of a full backlog takes.
+	backlogTime = 10 * time.Second
+
+	// longestUpload is the time after which a large pack is split, because the connection must have become slower.
+	// Traefik and nginx allow a minute by default.
+	longestUpload = 30 * time.Second
+
+	// minPack is the size below which a pack never counts as full, however slow the connection is. A prune merges only
+	// smaller packs, so it does not upload the packs of a slow connection again.
+	minPack = 1 << 20
+
+	// firstPack is the size of the pack that measures an unknown connection.
+	firstPack = 2 << 20
+)
+
+// pace measures the upload speed of a Store. It is safe for concurrent use.
+type pace struct {
+	mu        sync.Mutex
+	rate      float64 // bytes per second; 0: unknown
+	delivered int64   // bytes of all completed uploads
+	running   int     // uploads in progress
+}
+
+// begin notes the start of an upload of size bytes. Call end with its result.
+func (p *pace) begin(size int) (end func(stored bool)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	began, before := time.Now(), p.delivered
+	p.running++
+
+	return func(stored bool) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.running--
+		if !stored {
+			return
+		}
+
+		// Uploads share the connection, so count all that have ended meanwhile.
+		p.delivered += int64(size)
+		took := max(time.Since(began), time.Millisecond)
+		rate := float64(p.delivered-before) / took.Seconds()
+
+		// A short upload of little data measures only the latency.
+		if size >= minPack || took >= backlogTime {
+			p.rate = rate
+		}
+	}
+}
+
+// forget discards the measured speed.
+func (p *pace) forget() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rate = 0
+}
+
+// limits returns the size of a full backlog, and the size from which a pack should be uploaded, in bytes.
+func (p *pace) limits() (backlog, pack int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	switch {
+	case p.rate > 0:
+		backlog = int64(p.rate * backlogTime.Seconds())
+		return backlog, max(backlog/uploads, minPack)
+	case p.running > 0:
+		// Keep the second pack open until the first has arrived, so that a fast connection gets only one small pack.
+		return 2 * firstPack, 2 * firstPack
+	}
+	return 2 * firstPack, firstPack
+}
+
+// backlog counts the bytes that a Writer has accepted but not uploaded. It is safe for concurrent use.
+type backlog struct {
+	mu      sync.Mutex
+	moving  int64         // bytes in jobs and in full packs, which leave the backlog without further input
+	changed chan struct{} // closed when moving shrinks; nil if nobody waits
+
+	resting atomic.Int64 // bytes in the open pack
+}
+
+// add changes the number of moving bytes.
+func (b *backlog) add(n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.moving += int64(n)
+	if n < 0 && b.changed != nil {
+		close(b.changed)
+		b.changed = nil
+	}
+}
+
+// size returns the number of bytes in the backlog.
+func (b *backlog) size() int64 {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.moving + b.resting.Load()
+}
+
+// reserve waits until the backlog is below the limit of p, and adds n bytes to it.
+func (b *backlog) reserve(ctx context.Context, p *pace, n int) error {
+	for {
+		limit, _ := p.limits()
+		changed := b.tryReserve(limit, n)
+		if changed == nil {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// tryReserve adds n bytes and returns nil if there is room. Otherwise, it returns a channel to wait for. There is
+// always room if nothing moves, because waiting would then never end.
+func (b *backlog) tryReserve(limit int64, n int) <-chan struct{} {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.moving == 0 || b.moving+b.resting.Load() < limit {
+		b.moving += int64(n)
+		return nil
+	}
+	if b.changed == nil {
+		b.changed = make(chan struct{})
+	}
+	return b.changed
+}

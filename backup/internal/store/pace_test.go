@@ -1,0 +1,185 @@
+package store
+
+import (
+	"context"
+	"encoding/binary"
+	"io"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/seal"
+	"coffer/test/need"
+	"coffer/test/testbackend"
+	"coffer/upstream"
+)
+
+// uplink is a backend behind a connection that concurrent uploads of packs share.
+type uplink struct {
+	upstream.Backend
+	rate    atomic.Int64 // bytes per second
+	running atomic.Int64
+	sent    atomic.Int64
+
+	mu      sync.Mutex
+	longest time.Duration // of all requests
+	packs   []int64       // sizes
+	indexes int
+}
+
+func (u *uplink) Put(ctx context.Context, name string, body io.Reader, size int64, o upstream.PutOptions) (upstream.Info, error) {
+	began := time.Now()
+	isPack := strings.HasPrefix(name, PackDir)
+	u.running.Add(1)
+	for left := size; isPack && left > 0 && ctx.Err() == nil; {
+		time.Sleep(100 * time.Millisecond)
+		n := min(left, u.rate.Load()/10/u.running.Load())
+		left -= n
+		u.sent.Add(n)
+	}
+	u.running.Add(-1)
+
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.longest = max(u.longest, time.Since(began))
+	switch {
+	case ctx.Err() != nil:
+		return upstream.Info{}, ctx.Err()
+	case isPack:
+		u.packs = append(u.packs, size)
+	default:
+		u.indexes++
+	}
+	return u.Backend.Put(ctx, name, body, size, o)
+}
+
+const testChunk = 1 << 19
+
+// overUplink runs test with a simulated clock and a connection of the given speed.
+func overUplink(t *testing.T, mbits int64, test func(*testing.T, *uplink, *Store)) {
+	need.Slow(t)
+
+	// Pooled compressors contain channels, which belong either to a bubble or to the world outside.
+	emptyPools := func() { runtime.GC(); runtime.GC() }
+	emptyPools()
+	defer emptyPools()
+	synctest.Test(t, func(t *testing.T) {
+		u := &uplink{Backend: testbackend.New()}
+		u.rate.Store(mbits * 1e6 / 8)
+		s, err := Open(Config{Backend: u, Keys: seal.NewKey().Keys(seal.NewID())})
+		if err != nil {
+			t.Fatal(err)
+		}
+		test(t, u, s)
+	})
+}
+
+// numbered returns the content of test chunk i.
+func numbered(i int) []byte {
+	data := make([]byte, testChunk)
+	binary.BigEndian.PutUint64(data, uint64(i))
+	return data
+}
+
+// submit passes the test chunks from first to end to w, as a backup does.
+func submit(w *Writer, first, end int) {
+	for i := first; i < end; i++ {
+		j := NewJob(true)
+		j.Add(numbered(i), nil, nil)
+		w.Fail(w.Admit(j.Size(), func() error { return w.Submit(j) }))
+	}
+}
+
+// indexed returns the chunks that a new process finds in the repository of s.
+func indexed(t *testing.T, s *Store, chunks int) (*Store, []chunk.ID) {
+	t.Helper()
+	fresh, err := Open(Config{Backend: s.backend, Keys: s.keys})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := fresh.Refresh(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	var ids []chunk.ID
+	for i := range chunks {
+		if id := s.Sum(numbered(i)); fresh.Has(id, map[pack.Name]bool{}) {
+			ids = append(ids, id)
+		}
+	}
+	return fresh, ids
+}
+
+func TestSlowUplink(t *testing.T) {
+	overUplink(t, 2, func(t *testing.T, u *uplink, s *Store) {
+		w := s.NewWriter(t.Context())
+		for end := 20; end <= 80; end += 20 {
+			submit(w, end-20, end)
+			_, ids := indexed(t, s, end)
+			if lost := (u.sent.Load() - int64(len(ids))*testChunk) / u.rate.Load(); lost > 35 {
+				t.Errorf("a kill would waste %d seconds of uploading", lost)
+			}
+		}
+
+		began := time.Now()
+		if err := w.Finish(); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began); took > 2*backlogTime || u.longest > 2*backlogTime {
+			t.Errorf("finishing took %v, and the longest request %v", took, u.longest)
+		}
+		for _, size := range u.packs[:len(u.packs)-uploads] {
+			if s.Small(size, 1) {
+				t.Errorf("a prune would upload a pack of %d bytes again", size)
+			}
+		}
+	})
+}
+
+func TestFastUplink(t *testing.T) {
+	overUplink(t, 200, func(t *testing.T, u *uplink, s *Store) {
+		w := s.NewWriter(t.Context())
+		submit(w, 0, 180)
+		if err := w.Finish(); err != nil {
+			t.Fatal(err)
+		}
+
+		// Four packs would hold the data, and the first one measures the connection.
+		if len(u.packs) > 6 || u.indexes != 1 {
+			t.Errorf("%d index objects, and packs of %v bytes", u.indexes, u.packs)
+		}
+	})
+}
+
+// A laptop moves to a slow network, where the packs that are under way would take minutes.
+func TestUplinkSlowsDown(t *testing.T) {
+	overUplink(t, 200, func(t *testing.T, u *uplink, s *Store) {
+		const chunks = 80
+		w := s.NewWriter(t.Context())
+		submit(w, 0, 10)
+		w.Fail(w.Flush())
+		u.rate.Store(2e6 / 8)
+		submit(w, 10, chunks)
+		if err := w.Finish(); err != nil {
+			t.Fatal(err)
+		}
+		if u.longest >= time.Minute || w.Backlog() != 0 {
+			t.Errorf("a request took %v, and the backlog is %d", u.longest, w.Backlog())
+		}
+
+		fresh, ids := indexed(t, s, chunks)
+		if len(ids) != chunks {
+			t.Errorf("%d of %d chunks are indexed", len(ids), chunks)
+		}
+		for _, id := range ids {
+			if _, err := fresh.Chunk(t.Context(), id, false); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
