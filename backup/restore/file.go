@@ -260,13 +260,13 @@ func (f *outFile) close() {
 	f.restorer.openFiles.Add(-1)
 }
 
-// abandon closes and removes all incomplete files after an error. The caller ensures that nothing
-// writes any more.
-func (r *restorer) abandon() {
+// abandon closes all incomplete files after the error cause, and removes those that are not worth resuming. The caller
+// ensures that nothing writes any more.
+func (r *restorer) abandon(cause error) {
 	for _, f := range r.batch {
 		f.mu.Lock()
 		f.close()
-		if f.created && f.inProgress() {
+		if f.created && f.inProgress() && !f.worthResuming(cause) {
 			if err := f.dir.Remove(tempName(f.entry.Name)); err != nil {
 				r.log.Warn(tree.Join(f.dir.path, f.entry.Name), err)
 			}

@@ -156,7 +156,7 @@ func Run(ctx context.Context, st *store.Store, s Snapshot, o Options) (report.Re
 
 	err := r.run(ctx)
 	if err != nil {
-		r.abandon()
+		r.abandon(err)
 	}
 
 	if r.top != nil && r.top.Dir != nil {
@@ -639,7 +639,7 @@ func (r *restorer) addToBatch(ctx context.Context, f *outFile, spans []store.Spa
 	f.pending.Store(int32(len(spans)))
 	r.batch = append(r.batch, f)
 
-	for _, s := range spans {
+	for _, s := range f.resume(ctx, spans) {
 		loc, _ := r.store.Lookup(s.ID)
 		p := r.wants[loc.Name]
 		if p == nil {
