@@ -51,6 +51,9 @@ func (m frontendMeter) Stop() { m.frontend.Progress(ask.Work{}) }
 // speed and the remaining time.
 func ProgressText(p report.Progress) string { return p.Phase + ", " + progressFigures(p) }
 
+// minSpeed is the speed, in bytes per second, below which work has stalled, so that an estimate would be absurd.
+const minSpeed = 10e3
+
 func progressFigures(p report.Progress) string {
 	s := human.Count(p.Files, "file")
 	if p.Counted {
@@ -66,14 +69,17 @@ func progressFigures(p report.Progress) string {
 	}
 
 	took := time.Since(p.Started)
-	if p.Started.IsZero() || took < 5*time.Second {
+	if p.Started.IsZero() || took < 5*time.Second || p.Bytes < 1e6 {
 		// It is too early to estimate the speed.
 		return s
 	}
-	s += ", " + human.Size(int64(float64(p.Bytes)/took.Seconds())) + "/s"
-	if p.Counted && p.Bytes > 0 && p.Bytes < p.AllBytes {
-		left := time.Duration(float64(took) * float64(p.AllBytes-p.Bytes) / float64(p.Bytes))
-		s += fmt.Sprintf(", about %v left", left.Round(time.Second))
+
+	// The average is misleading after many unchanged files, so prefer the recent speed.
+	speed := cmp.Or(float64(p.Speed), float64(p.Bytes)/took.Seconds())
+	s += ", " + human.Size(int64(speed)) + "/s"
+	if p.Counted && p.Bytes < p.AllBytes && speed >= minSpeed {
+		left := time.Duration(float64(p.AllBytes-p.Bytes)/speed) * time.Second
+		s += fmt.Sprintf(", about %v left", left)
 	}
 	return s
 }

@@ -3,18 +3,26 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"coffer/backup/internal/store"
 	"coffer/backup/report"
+	"coffer/backup/restore"
+	"coffer/backup/tree"
 	"coffer/test/need"
+	"coffer/test/testfiles"
 	"coffer/upstream"
 )
 
@@ -74,5 +82,69 @@ func TestInterruptedBackupKeepsItsProgress(t *testing.T) {
 	_, second := f.backup()
 	if sent := first.Uploaded + second.Uploaded; sent > files*size*11/10 {
 		t.Errorf("%d bytes were sent for %d", sent, files*size)
+	}
+}
+
+func TestProgressWithinLargeFile(t *testing.T) {
+	need.Slow(t)
+	const size = 1 << 20
+	f := newFixture(t)
+	f.write("video", random(1, size))
+	f.conf.Backend = slowUplink{f.backend, func() {}}
+	f.reopen()
+
+	var shown []int64
+	f.backup(func(o *BackupOptions) { o.Progress = func(p report.Progress) { shown = append(shown, p.Bytes) } })
+	if !slices.IsSorted(shown) || len(slices.Compact(slices.Clone(shown))) < 3 || shown[len(shown)-1] != size {
+		t.Errorf("progress: %v", shown)
+	}
+}
+
+// cutOff cancels a restore once it has requested many packs.
+type cutOff struct {
+	upstream.Backend
+	packs  *atomic.Int64
+	cancel func()
+}
+
+func (b cutOff) Get(ctx context.Context, name string, off, n int64) (io.ReadCloser, upstream.Info, error) {
+	if strings.HasPrefix(name, store.PackDir) && b.packs.Add(1) == 200 {
+		b.cancel()
+	}
+	return b.Backend.Get(ctx, name, off, n)
+}
+
+// An interrupted restore of a large file continues where it stopped, but does not trust what it finds.
+func TestInterruptedRestoreResumes(t *testing.T) {
+	need.Slow(t)
+	video := random(1, 17<<20)
+	f := newFixture(t)
+	f.write("video", video)
+	s, _ := f.backup()
+
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	f.conf.Backend = cutOff{f.backend, new(atomic.Int64), interrupt}
+	o := restore.Options{To: t.TempDir()}
+	if _, err := f.reopen().Restore(ctx, s, o); !errors.Is(err, context.Canceled) {
+		t.Fatalf("got %v, want a cancellation", err)
+	}
+
+	left, _ := filepath.Glob(filepath.Join(o.To, tree.TemporaryPrefix+"*"))
+	if len(left) != 1 {
+		t.Fatalf("temporary files: %q", left)
+	}
+	part, err := os.ReadFile(left[0])
+	testfiles.Must(t, err)
+	part[len(part)/2] ^= 1
+	testfiles.Must(t, os.WriteFile(left[0], part, 0o600))
+
+	rep, err := f.repo.Restore(t.Context(), s, o)
+	if err != nil || len(rep.Failed) > 0 || rep.Read > int64(len(video))*2/3 || rep.Bytes != int64(len(video)) {
+		t.Errorf("%+v, %v", rep, err)
+	}
+	restored, _ := os.ReadFile(filepath.Join(o.To, "video"))
+	if all, _ := os.ReadDir(o.To); !bytes.Equal(restored, video) || len(all) != 1 {
+		t.Errorf("the destination has %v, and the video %d bytes", all, len(restored))
 	}
 }

@@ -99,6 +99,7 @@ type content struct {
 	link    *link       // if not nil, other hard links wait for this content
 	log     *tree.Entry // if not nil, the content belongs to this log of the database in slot
 	blocks  [][]chunk.ID
+	size    int64 // of the chunks so far
 	holes   []tree.Hole
 	noise   bool         // see [tree.LooksEncrypted]
 	pending atomic.Int32 // chunks without id, plus one until the reader is done
@@ -122,6 +123,8 @@ func (c *content) next(data []byte) *chunk.ID {
 	}
 
 	c.pending.Add(1)
+	c.size += int64(len(data))
+	c.node.run.partBytes.Add(int64(len(data)))
 
 	// Blocks must not be reallocated, so a full one is followed by a new, larger one.
 	last := len(c.blocks) - 1

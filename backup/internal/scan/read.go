@@ -60,6 +60,7 @@ func (r *reader) do(t task) error {
 func (r *reader) beginFile(t task) *content {
 	r.gate.RLock()
 	defer r.gate.RUnlock()
+	r.clearReading()
 	r.reading = newContent(t)
 	return r.reading
 }
@@ -69,8 +70,16 @@ func (r *reader) beginFile(t task) *content {
 func (r *reader) endTask(complete func() error) error {
 	r.gate.RLock()
 	defer r.gate.RUnlock()
-	r.reading = nil
+	r.clearReading()
 	return complete()
+}
+
+// clearReading stops counting the current file as partly read. The caller holds r.gate.
+func (r *reader) clearReading() {
+	if r.reading != nil {
+		r.partBytes.Add(-r.reading.size)
+	}
+	r.reading = nil
 }
 
 // file reads one file, retrying if it changes during the read.

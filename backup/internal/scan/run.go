@@ -124,8 +124,10 @@ type run struct {
 	doneFiles, doneBytes                   atomic.Int64
 	newFiles, changedFiles, unchangedFiles atomic.Int64
 	bytesRead                              atomic.Int64
-	unstable                               atomic.Bool // a file changed while it was read
-	counted                                atomic.Bool // the walk has ended
+	partBytes                              atomic.Int64 // passed to the writer from the files that are being read
+	shownBytes                             int64        // in the last progress report
+	unstable                               atomic.Bool  // a file changed while it was read
+	counted                                atomic.Bool  // the walk has ended
 	current                                atomic.Pointer[dirNode]
 
 	uids map[uint32]struct{} // owners of files; protected by gate
@@ -335,12 +337,17 @@ func (r *run) statistics() report.Statistics {
 	}
 }
 
+// progress counts the bytes that have reached the target or were there already. It is not safe for concurrent use.
 func (r *run) progress() report.Progress {
+	// The counters do not change together, and a file may be read twice, but the result must never go back.
+	stored := r.doneBytes.Load() + r.partBytes.Load() - r.writer.Backlog()
+	r.shownBytes = min(max(r.shownBytes, stored), r.allBytes.Load())
+
 	p := report.Progress{
 		Phase:    "store",
 		Started:  r.started,
 		Files:    r.doneFiles.Load(),
-		Bytes:    r.doneBytes.Load(),
+		Bytes:    r.shownBytes,
 		AllFiles: r.allFiles.Load(),
 		AllBytes: r.allBytes.Load(),
 		Counted:  r.counted.Load(),
