@@ -14,6 +14,7 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/durable"
+	"coffer/internal/errhint"
 	"coffer/upstream"
 	"coffer/upstream/open"
 	"coffer/upstream/s3"
@@ -55,7 +56,7 @@ func SaveSecret(file, path, secret string) error {
 }
 
 // TryAccessKeys writes, reads and deletes a test object in the bucket t, creating the bucket if necessary. Missing
-// delete permission is not an error, because backups only add objects.
+// delete permission is not an error, because backups only add objects. With that permission, it also tries a large one.
 func TryAccessKeys(ctx context.Context, t config.Target, access, secret string) (mayDelete bool, err error) {
 	c, err := open.FromConfig(t, nil)
 	if err != nil {
@@ -73,7 +74,51 @@ func TryAccessKeys(ctx context.Context, t config.Target, access, secret string) 
 	if _, err = Probe(ctx, b); errors.Is(err, ErrCannotDelete) {
 		return false, nil
 	}
+
+	// Only web servers limit the size of a request.
+	if err == nil && (c.At.Kind == config.KindS3 || c.At.Kind == config.KindRclone) {
+		err = probeLarge(ctx, b)
+	}
 	return err == nil, err
+}
+
+const (
+	largeProbe     = 25 << 20 // bytes; a little more than a full pack
+	largeProbeTime = 10 * time.Second
+)
+
+// probeLarge returns an error if the backend refuses an object of the size that backups write. An upload that is merely
+// slow passes, because a proxy refuses at once, and a slow connection gets smaller packs anyway.
+func probeLarge(ctx context.Context, b upstream.Backend) error {
+	// Cutting the body short cannot leave an object behind, unlike a cancellation after its last byte. The context is
+	// for rclone, which may take the whole body before it begins to upload.
+	body := expiring{bytes.NewReader(make([]byte, largeProbe)), time.Now().Add(largeProbeTime)}
+	limited, cancel := context.WithTimeout(ctx, 2*largeProbeTime)
+	defer cancel()
+
+	name := probeFolder + rand.Text()
+	_, err := b.Put(limited, name, body, largeProbe, upstream.PutOptions{})
+	if err != nil && !errors.Is(err, errProbeExpired) && limited.Err() == nil && !errors.Is(err, upstream.ErrFull) {
+		return errhint.With(fmt.Errorf("small files can be stored, but large ones cannot: %w", err), upstream.SizeLimitHint)
+	}
+
+	// An abandoned upload may have arrived nevertheless.
+	return b.Delete(ctx, name)
+}
+
+var errProbeExpired = errors.New("the test upload takes too long")
+
+// expiring is a body that fails from the time end on.
+type expiring struct {
+	io.ReadSeeker
+	end time.Time
+}
+
+func (e expiring) Read(p []byte) (int, error) {
+	if time.Now().After(e.end) {
+		return 0, errProbeExpired
+	}
+	return e.ReadSeeker.Read(p)
 }
 
 // OpenBackend opens the backend of a target that is not set up on this machine. The backend must exist.

@@ -320,6 +320,9 @@ var ErrArchived = errhint.Reword(ErrWithheld, "the provider has moved the data t
 const ArchivedHint = "Nothing is lost. At the provider, restore the objects from the archive, " +
 	"and remove the lifecycle rule that put them there."
 
+// SizeLimitHint is the remedy for a server that refuses large uploads.
+const SizeLimitHint = "If there is a reverse proxy, let it accept large requests. In nginx, set client_max_body_size to 0."
+
 type borrowKey struct{}
 
 // Borrow returns a context that lets writes use half of a folder's emergency disk space. Use it for operations that

@@ -121,6 +121,9 @@ func classifyAnswer(answer minio.ErrorResponse, err error) error {
 	if isCap(answer) {
 		return errhint.With(err, capHint)
 	}
+	if answer.StatusCode == http.StatusRequestEntityTooLarge {
+		return errhint.With(errhint.Reword(err, "the server limits the size of uploads"), upstream.SizeLimitHint)
+	}
 	if hint := hints[answer.Code]; hint != "" {
 		return errhint.With(err, hint)
 	}
@@ -129,10 +132,11 @@ func classifyAnswer(answer minio.ErrorResponse, err error) error {
 
 const capHint = "Raise the limit in your account at the provider."
 
-// isCap reports whether the account has reached a limit on storage or downloads. Backblaze B2 has no error code for it.
+// isCap reports whether the account has reached a limit on storage or downloads. Backblaze B2 and Garage have no
+// error code for it.
 func isCap(a minio.ErrorResponse) bool {
 	if a.Code == minio.AccessDenied {
-		return strings.Contains(a.Message, "cap exceeded")
+		return strings.Contains(a.Message, "cap exceeded") || strings.Contains(a.Message, "quota is reached")
 	}
 	return slices.Contains([]string{"StorageLimitExceeded", "SegmentsLimitExceeded", "BandwidthLimitExceeded"}, a.Code)
 }
@@ -173,7 +177,7 @@ func answerKind(a minio.ErrorResponse) error {
 		"EntityTooLargeForQuota", "StorageQuotaExceeded", "StorageLimitExceeded", "SegmentsLimitExceeded":
 		return upstream.ErrFull
 	case minio.AccessDenied:
-		if strings.Contains(a.Message, "storage cap exceeded") {
+		if strings.Contains(a.Message, "storage cap exceeded") || strings.Contains(a.Message, "quota is reached") {
 			return upstream.ErrFull
 		}
 		if isCap(a) {

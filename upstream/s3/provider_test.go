@@ -71,6 +71,7 @@ func TestProviderErrors(t *testing.T) {
 		{"AWS", 403, "InvalidObjectState", "The operation is not valid for the object's storage class", upstream.ErrArchived, "Nothing is lost"},
 		{"B2", 403, "AccessDenied", "Cannot upload files, storage cap exceeded.", upstream.ErrFull, "Raise the limit"},
 		{"B2", 403, "AccessDenied", "Cannot download file, download bandwidth or transaction (Class B) cap exceeded.", upstream.ErrWithheld, "Raise the limit"},
+		{"Garage", 403, "AccessDenied", "Forbidden: Bucket size quota is reached, maximum total size of objects for this bucket: 1.", upstream.ErrFull, "Raise the limit"},
 		{"R2", 401, "Unauthorized", "", upstream.ErrDenied, ""},
 		{"R2", 429, "TooManyRequests", "", upstream.ErrUnavailable, ""},
 		{"Wasabi", 400, "StorageQuotaExceeded", "", upstream.ErrFull, ""},

@@ -3,8 +3,14 @@ package sftp_test
 import (
 	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -63,6 +69,48 @@ func TestRcloneWebDAV(t *testing.T) {
 	backendtest.Run(t, backendtest.Subject{
 		Open: func(t *testing.T) upstream.Backend { return create(t, fmt.Sprintf("dav:bucket%d", n.Add(1))) }, Names: names,
 	})
+}
+
+// Some WebDAV and FTP servers leave names that begin with a dot out of their listings, so rclone cannot find them.
+func TestHiddenDotFiles(t *testing.T) {
+	need.Slow(t)
+	server, err := url.Parse(testrclone.ServeWebDAV(t, t.TempDir()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	entry := regexp.MustCompile(`(?s)<D:response>.*?</D:response>`)
+	var hidden atomic.Int32
+	proxy := httputil.NewSingleHostReverseProxy(server)
+	proxy.ModifyResponse = func(r *http.Response) error {
+		if r.Request.Method != "PROPFIND" || strings.Contains(r.Request.URL.Path, "/.") {
+			return nil
+		}
+		listing, err := io.ReadAll(r.Body)
+		visible := entry.ReplaceAllStringFunc(string(listing), func(e string) string {
+			if !strings.Contains(e, "/.coffer") {
+				return e
+			}
+			hidden.Add(1)
+			return ""
+		})
+		r.Header.Del("Content-Length")
+		r.Body = io.NopCloser(strings.NewReader(visible))
+		return err
+	}
+	front := httptest.NewServer(proxy)
+	t.Cleanup(front.Close)
+	t.Setenv("RCLONE_CONFIG_DAV_URL", front.URL)
+	create(t, "dav:backup")
+
+	// A new process has no cached listing that remembers the folder.
+	b := open(t, "dav:backup")
+	backendtest.Put(t, b, "object", []byte("text"), upstream.PutOptions{Reserve: true})
+	if _, err := b.Head(t.Context(), "missing"); !errors.Is(err, upstream.ErrNotExist) || hidden.Load() == 0 {
+		t.Errorf("got %v after hiding %d entries", err, hidden.Load())
+	}
+	if names := backendtest.List(t, b, "", ""); !slices.Equal(names, []string{"object"}) {
+		t.Errorf("objects: %q", names)
+	}
 }
 
 // A machine sees the changes of another machine after some seconds. Meanwhile, it gets an old or a new answer, but it

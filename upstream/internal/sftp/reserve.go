@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -26,6 +27,11 @@ func (b *Backend) tidy(ctx context.Context, s *session) error {
 	}
 	if err := s.stat(ctx, b.path(layout.Reserve)); !errors.Is(err, fs.ErrNotExist) {
 		return err
+	}
+
+	// If the server hides the marker, it hides the reserve too, which could then never be released.
+	if s.stat(ctx, b.path(layout.Marker)) != nil {
+		return nil
 	}
 
 	fill := func(f *file) error {
@@ -51,15 +57,18 @@ func (b *Backend) sweepDaily(ctx context.Context, s *session) {
 
 // sweep removes abandoned temporary files.
 func (b *Backend) sweep(ctx context.Context, s *session) error {
-	parts, err := s.readDir(ctx, b.path(layout.Tmp))
-	if err != nil {
-		return err
-	}
+	// Earlier releases used layout.Tmp on cloud drives as well.
+	for _, dir := range slices.Compact([]string{b.tempDir(), layout.Tmp}) {
+		parts, err := s.readDir(ctx, b.path(dir))
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 
-	for _, part := range parts {
-		if strings.HasSuffix(part.Name(), partSuffix) && time.Since(part.ModTime()) > partAge {
-			if err := s.remove(ctx, b.path(layout.Tmp+"/"+part.Name())); err != nil {
-				return err
+		for _, part := range parts {
+			if strings.HasSuffix(part.Name(), partSuffix) && time.Since(part.ModTime()) > partAge {
+				if err := s.remove(ctx, b.path(dir+"/"+part.Name())); err != nil {
+					return err
+				}
 			}
 		}
 	}

@@ -91,7 +91,12 @@ func (b *Backend) Create(ctx context.Context) error {
 // writeMarker creates the backend's directories and then writes the marker file that identifies the folder as a
 // backend.
 func (b *Backend) writeMarker(ctx context.Context, s *session) error {
-	if err := b.createFolders(ctx, s, append([]string{layout.Tmp}, b.config.Folders...)); err != nil {
+	folders := append([]string{b.tempDir()}, b.config.Folders...)
+	slices.Sort(folders)
+	if err := b.createFolders(ctx, s, slices.Compact(folders)); err != nil {
+		return err
+	}
+	if err := s.mkdir(ctx, b.path(layout.Own)); err != nil {
 		return err
 	}
 
@@ -111,6 +116,19 @@ func (b *Backend) CreateFolders(ctx context.Context, names []string) error {
 		return nil
 	}
 	return b.do(ctx, "creating folders", "", func(s *session) error { return b.createFolders(ctx, s, names) })
+}
+
+// driveTemp is the folder for temporary files on a cloud drive. rclone finds a file only through listings, from which
+// some servers omit names that begin with a dot. Every drive already has this folder, so two machines cannot create it
+// twice; see [Config].Folders.
+const driveTemp = "coffer-test"
+
+// tempDir returns the folder for temporary files.
+func (b *Backend) tempDir() string {
+	if b.config.Drive {
+		return driveTemp
+	}
+	return layout.Tmp
 }
 
 const partSuffix = ".part" // of a file that is being written
@@ -170,6 +188,13 @@ func (b *Backend) checkMounted(ctx context.Context, s *session) error {
 	err := s.stat(ctx, b.path(layout.Marker))
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
+	}
+
+	// The server may hide the marker; see driveTemp.
+	if b.config.Drive {
+		if err := s.stat(ctx, b.path(driveTemp+"/"+keepFile)); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 	}
 
 	err = s.stat(ctx, b.path(s.form.TargetFile()))
@@ -331,7 +356,7 @@ func (b *Backend) write(
 }
 
 // newTempPath returns an unused path for a temporary file on the server.
-func (b *Backend) newTempPath() string { return b.path(layout.Tmp + "/" + rand.Text() + partSuffix) }
+func (b *Backend) newTempPath() string { return b.path(b.tempDir() + "/" + rand.Text() + partSuffix) }
 
 // createTemp creates the temporary file temp, which will become dst.
 func (b *Backend) createTemp(ctx context.Context, s *session, temp, dst string) (*file, error) {
@@ -343,7 +368,7 @@ func (b *Backend) createTemp(ctx context.Context, s *session, temp, dst string) 
 	}
 
 	// The disk or the empty folder is gone.
-	if err := b.makeDir(ctx, s, layout.Tmp); err != nil {
+	if err := b.makeDir(ctx, s, b.tempDir()); err != nil {
 		return nil, err
 	}
 	return s.create(ctx, temp)
