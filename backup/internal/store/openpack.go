@@ -25,36 +25,37 @@ var sealRoom = int(seal.SealedSize(pack.MaxPlain) - pack.MaxPlain)
 // content.
 type openPack struct {
 	manifest *pack.Manifest
+	limit    int // most bytes in the segments and the footer
 	size     int // bytes in the segments
 	chunks   int // number of chunks in the segments
 	footer   int // approximate size of the footer
 	out      *bytes.Buffer
 }
 
-// newPack starts a pack of about limit bytes in out, reusing the buffer if it is large enough.
+// newPack starts a pack of about limit bytes in out, reusing the buffer if its size is about right.
 func newPack(out *bytes.Buffer, limit int) *openPack {
 	// Unlike Grow, make does not touch new memory, so a small backup pays only for the pages it fills.
 	size := sealRoom + pack.Padded(limit+1<<10)
-	if out.Cap() < size {
+	if out.Cap() < size || out.Cap() > size+size/2 {
 		*out = *bytes.NewBuffer(make([]byte, 0, size))
 	}
 	out.Reset()
 
 	// Skip sealRoom bytes. Their content does not matter.
 	out.Write(out.AvailableBuffer()[:sealRoom])
-	return &openPack{manifest: &pack.Manifest{}, out: out, footer: 64}
+	return &openPack{manifest: &pack.Manifest{}, out: out, limit: limit, footer: 64}
 }
 
-// fits reports whether the pack has room for seg, both in bytes and in number of chunks. The integers are the pack's
-// maximum size and the segment's stored size, in bytes. An empty pack accepts any segment.
-func (p *openPack) fits(limit int, seg *pack.Segment, body int) bool {
+// fits reports whether the pack has room for seg, both in bytes and in number of chunks. body is the segment's
+// stored size in bytes. An empty pack accepts any segment.
+func (p *openPack) fits(seg *pack.Segment, body int) bool {
 	if p.size == 0 {
 		return true
 	}
 
 	chunks := p.chunks + len(seg.Chunks)
 	size := p.size + p.footer + body + footerSize(seg)
-	return chunks <= packChunks && size <= limit
+	return chunks <= packChunks && size <= p.limit
 }
 
 // footerSize returns approximately how much a segment adds to the footer: 8 bytes for its flags and numbers, and 36 for

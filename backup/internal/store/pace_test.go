@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"io"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -180,6 +181,30 @@ func TestUplinkSlowsDown(t *testing.T) {
 			if _, err := fresh.Chunk(t.Context(), id, false); err != nil {
 				t.Fatal(err)
 			}
+		}
+	})
+}
+
+func TestWritersShareMemory(t *testing.T) {
+	overUplink(t, 1000, func(t *testing.T, u *uplink, s *Store) {
+		const n, chunks = 4, 40
+		var all []*Writer
+		for i := range n {
+			w := s.NewWriter(t.Context())
+			submit(w, i*chunks, i*chunks+1)
+			w.Fail(w.Drain())
+			all = append(all, w)
+		}
+		submit(all[0], n*chunks, (n+1)*chunks)
+		for _, w := range all {
+			if err := w.Finish(); err != nil {
+				t.Fatal(err)
+			}
+		}
+
+		share := int64(s.format.PackSize / n)
+		if largest := slices.Max(u.packs); largest < share || largest > share+2*testChunk || writers.Load() != 0 {
+			t.Errorf("packs of %v bytes, and %d writers are left", u.packs, writers.Load())
 		}
 	})
 }

@@ -43,7 +43,7 @@ func (w *Writer) Tree(id chunk.ID, node []byte) error {
 	// If the node does not fit, complete the segment. If the segments then fill a pack, send it.
 	if len(t.raw) > 0 && len(t.raw)+len(node) > w.store.format.Segment {
 		t.compress()
-		if _, enough := w.store.pace.limits(); int64(t.bytes) >= min(treePackSize, enough) {
+		if t.bytes >= min(treePackSize, w.packSize()) {
 			if err := t.uploadAsPack(w); err != nil {
 				return err
 			}

@@ -27,6 +27,10 @@ const (
 // uploads is the maximum number of packs that a Writer holds in memory and uploads concurrently.
 const uploads = 3
 
+// writers counts the Writers of this process that have begun a pack. They share the memory of one by making smaller
+// packs. Unlike a common pool of buffers, this never lets a target that hangs block the others.
+var writers atomic.Int64
+
 // Job is the data for a segment: several small files, or one chunk of a large file.
 type Job struct {
 	flat   bool // not worth compressing
@@ -91,6 +95,7 @@ type Writer struct {
 	indexed time.Time  // when the last index object was due, or the Writer began
 	trees   treeBuffer // has its own lock, which is taken before mu
 	backlog backlog
+	counted atomic.Bool // in writers
 
 	working   workCount // unfinished jobs
 	uploading workCount // packs that are not durable yet
@@ -208,6 +213,10 @@ func (w *Writer) Finish() error {
 		w.Fail(w.publishAll())
 	}
 
+	if w.counted.Swap(true) {
+		writers.Add(-1)
+	}
+
 	err := context.Cause(w.ctx)
 	w.cancel(nil)
 	return err
@@ -300,23 +309,34 @@ func (w *Writer) append(seg pack.Segment, body []byte) error {
 	}
 }
 
-// tryAppend adds a segment to the open pack, if there is one and the segment fits. If that pack is full, or large
-// enough for the connection, tryAppend detaches and returns it, and the caller must queue it for upload.
+// tryAppend adds a segment to the open pack, if there is one and the segment fits. If that pack is full, or has
+// reached [Writer.packSize], tryAppend detaches and returns it, and the caller must queue it for upload.
 func (w *Writer) tryAppend(seg pack.Segment, body []byte) (added bool, full *openPack) {
-	_, enough := w.store.pace.limits()
+	enough := w.packSize()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
 	p := w.current
-	added = p != nil && p.fits(w.store.format.PackSize, &seg, len(body))
+	added = p != nil && p.fits(&seg, len(body))
 	if added {
 		p.add(seg, body)
 	}
-	if added && int64(p.size) < enough {
+	if added && p.size < enough {
 		w.backlog.resting.Store(int64(p.size))
 		return true, nil
 	}
 	return added, w.detach()
+}
+
+// share returns the size of a pack, in bytes, that keeps w within its part of the process's memory.
+func (w *Writer) share() int {
+	return max(w.store.format.PackSize/int(max(writers.Load(), 1)), minPack)
+}
+
+// packSize returns the size from which a pack should be uploaded although it has more room, in bytes.
+func (w *Writer) packSize() int {
+	_, paced := w.store.pace.limits()
+	return int(min(paced, int64(w.share())))
 }
 
 // detach returns the open pack, or nil, and leaves w without one. The caller holds w.mu.
@@ -345,9 +365,15 @@ func (w *Writer) open() error {
 
 // awaitEmptyPack waits for a free buffer and starts a pack in it.
 func (w *Writer) awaitEmptyPack() (*openPack, error) {
+	if !w.counted.Swap(true) {
+		writers.Add(1)
+	}
+
 	select {
 	case buf := <-w.free:
-		return newPack(buf, w.store.format.PackSize), nil
+		// The room for one more chunk lets the pack reach its share.
+		format := &w.store.format
+		return newPack(buf, min(w.share()+format.Chunk.Max, format.PackSize)), nil
 	case <-w.ctx.Done():
 		return nil, context.Cause(w.ctx)
 	}
