@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/local"
@@ -77,6 +78,12 @@ func (s *Store) Select(ctx context.Context, id chunk.ID, keep func(*tree.Entry) 
 // ReadDir reads a whole directory, calling node to load each of its nodes.
 func ReadDir(id chunk.ID, node func(chunk.ID) ([]tree.Entry, []tree.Branch, error)) ([]tree.Entry, error) {
 	entries, leaves, err := node(id)
+	if len(leaves) == 0 {
+		return entries, err
+	}
+
+	// Appending leaf by leaf would copy a huge directory many times, and leave spare capacity.
+	parts := make([][]tree.Entry, 0, len(leaves))
 	for _, l := range leaves {
 		more, deeper, err := node(l.ID)
 		if err != nil {
@@ -85,9 +92,9 @@ func ReadDir(id chunk.ID, node func(chunk.ID) ([]tree.Entry, []tree.Branch, erro
 		if deeper != nil {
 			return nil, fmt.Errorf("directory %s: branch below a branch: %w", id, report.ErrVersion)
 		}
-		entries = append(entries, more...)
+		parts = append(parts, more)
 	}
-	return entries, err
+	return slices.Concat(parts...), err
 }
 
 // FileIDs returns the ids of the chunks of a file.
