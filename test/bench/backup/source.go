@@ -17,6 +17,7 @@ import (
 //	tree      the sources of the Go distribution
 //	big       one file of 4 GiB
 //	database  an SQLite database with 100,000 rows of 1 kB
+//	cloud     60 photos of 4 MB, and 5,000 files of 4 kB
 func makeSource(t *testing.T, workload string) *testuser.Machine {
 	m, random := testuser.New(t), rand.NewChaCha8([32]byte{})
 	write := func(name string, size int64) {
@@ -43,6 +44,13 @@ func makeSource(t *testing.T, workload string) *testuser.Machine {
 		}
 	case "tree":
 		testuser.New(t, os.Environ()...).Sh(`cp -r --no-preserve=mode "$(go env GOROOT)/src/." ` + m.Home)
+	case "cloud":
+		for i := range int(60 * *scale) {
+			write(fmt.Sprintf("%03d.jpg", i), 4e6)
+		}
+		for i := range int(5000 * *scale) {
+			write(fmt.Sprintf("%04d.doc", i), 4e3)
+		}
 	case "big":
 		write("big", int64(4<<30**scale))
 	case "database":

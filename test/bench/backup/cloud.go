@@ -1,0 +1,153 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"coffer/test/bench"
+	"coffer/test/testminio"
+	"coffer/test/testuser"
+)
+
+// The connection of the cloud workload.
+const (
+	roundTrip = 40 * time.Millisecond
+	bandwidth = 100e6 / 8 // bytes per second in each direction
+	packet    = 32 << 10
+)
+
+// cloudSteps are the steps of the cloud workload. The last three run on a machine without settings or cache.
+var cloudSteps = []string{"first", "change", "unchanged", "restore", "one-file", "list"}
+
+// cloud runs both tools over a connection with the latency and bandwidth of a cloud provider.
+func cloud(t *testing.T, rep int) {
+	source, server := makeSource(t, "cloud"), testminio.Start(t)
+	distant := *server
+	distant.Endpoint = "http://" + relay(t, strings.TrimPrefix(server.Endpoint, "http://"))
+	tools := newTools(t, &distant, source.Home)
+	if rep%2 == 1 {
+		slices.Reverse(tools)
+	}
+
+	for _, step := range cloudSteps[:3] {
+		if step == "change" {
+			source.Write("letter", "Dear Anna")
+		}
+		for _, o := range tools {
+			measure(o, server, "cloud/"+step, "backup")
+		}
+	}
+
+	for _, o := range tools {
+		fresh := o.onNewMachine(&distant, source.Home)
+		measure(fresh, server, "cloud/restore", "restore")
+		fresh.verify(source.Home)
+
+		fresh = o.onNewMachine(&distant, source.Home)
+		measure(fresh, server, "cloud/one-file", "one-file")
+		fresh.Sh("find out -name letter | xargs grep -q Anna")
+	}
+
+	for i := range int(200 * *scale) {
+		source.Write("letter", fmt.Sprint("version ", i))
+		for _, o := range tools {
+			o.run("backup")
+		}
+	}
+	for _, o := range tools {
+		measure(o.onNewMachine(&distant, source.Home), server, "cloud/list", "list")
+	}
+}
+
+// onNewMachine returns o on a machine that has only the address and the keys of the repository.
+func (o tool) onNewMachine(server *testminio.Server, source string) tool {
+	letter := source + "/letter"
+	if o.name == "restic" {
+		o.Machine = newResticMachine(o.T, server)
+		o.commands = map[string]string{
+			"restore":  o.commands["restore"],
+			"one-file": "restore -q latest --target out --include " + letter,
+			"list":     "snapshots",
+		}
+		return o
+	}
+
+	open := " --target " + server.Endpoint + "/coffer --paper-key " + o.Path("key")
+	o.Machine = testuser.New(o.T, server.Env()...)
+	o.commands = map[string]string{
+		"restore":  o.commands["restore"] + open,
+		"one-file": "restore " + letter + " --to out" + open,
+		"list":     "history" + open,
+	}
+	return o
+}
+
+// reportCloud expects coffer to be no slower than restic. Where the connection is the limit, the two tie.
+func reportCloud() {
+	const tie = 1.05
+	for _, step := range cloudSteps {
+		if name := "cloud/" + step + "/wall"; samples["restic "+name] != nil {
+			bench.Want(name, samples.Median("coffer "+name)/samples.Median("restic "+name), "<=", tie)
+		}
+	}
+}
+
+// relay returns an address that forwards connections to the given one, with a delay and a common bandwidth limit. It
+// does not model TCP's slow start or the loss of packets.
+func relay(t *testing.T, to string) (address string) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	t.Cleanup(func() { l.Close() })
+	up, down := rate.NewLimiter(bandwidth, 4*packet), rate.NewLimiter(bandwidth, 4*packet)
+
+	serve := func(client net.Conn) {
+		defer client.Close()
+		time.Sleep(roundTrip) // the handshake
+		server, err := net.Dial("tcp", to)
+		if err != nil {
+			return
+		}
+		go forward(server, client, up)
+		forward(client, server, down)
+	}
+	go func() {
+		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
+			go serve(client)
+		}
+	}()
+	return l.Addr().String()
+}
+
+// forward copies one direction of a connection, and then closes dst.
+func forward(dst io.WriteCloser, src io.Reader, limit *rate.Limiter) {
+	type delayed struct {
+		data []byte
+		due  time.Time
+	}
+	inFlight := make(chan delayed, 256)
+	go func() {
+		defer close(inFlight)
+		for {
+			data := make([]byte, packet)
+			n, err := src.Read(data)
+			if err != nil || limit.WaitN(context.Background(), n) != nil {
+				return
+			}
+			inFlight <- delayed{data[:n], time.Now().Add(roundTrip / 2)}
+		}
+	}()
+
+	defer dst.Close()
+	for p := range inFlight {
+		time.Sleep(time.Until(p.due))
+		_, _ = dst.Write(p.data) // the other direction notices a broken connection
+	}
+}
