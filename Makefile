@@ -316,7 +316,7 @@ need-test:
 	@.ci/need $(TEST_PACKAGES)
 need-reader:
 	@.ci/need $(TEST_PACKAGES) $(READER_PACKAGES)
-need-full: tools $(TOOLS)/weed .cache/mysql/bin/mysqld .cache/sdk/node_modules/.package-lock.json
+need-full: tools $(TOOLS)/weed $(TOOLS)/garage .cache/mysql/bin/mysqld .cache/sdk/node_modules/.package-lock.json
 	@.ci/need $(TEST_PACKAGES) $(FULL_PACKAGES)
 
 .PHONY: tools
@@ -387,6 +387,10 @@ endif
 $(TOOLS)/weed:
 	$(if $(MICROMAMBA),,$(error SeaweedFS comes from conda-forge because Debian does not have it: install micromamba))
 	$(call from-conda-forge,seaweedfs=4.18)
+
+$(TOOLS)/garage:
+	$(if $(MICROMAMBA),,$(error Garage comes from conda-forge because Debian does not have it: install micromamba))
+	$(call from-conda-forge,garage=2.2.0)
 
 .cache/mysql/bin/mysqld:
 	$(if $(MICROMAMBA),,$(error MySQL 8 comes from conda-forge because Debian has only MariaDB: install micromamba))

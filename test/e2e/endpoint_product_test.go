@@ -37,8 +37,8 @@ func TestEndpointOnRemoteTargets(t *testing.T) {
 	})
 }
 
-func testRemoteEndpoint(t *testing.T, target, dir, env string) {
-	m, ctx := newMachine(t, env), t.Context()
+func testRemoteEndpoint(t *testing.T, target, dir string, env ...string) {
+	m, ctx := newMachine(t, env...), t.Context()
 	m.setUpS3(target)
 	service, c := m.serveS3("films")
 
