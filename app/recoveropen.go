@@ -26,6 +26,7 @@ import (
 	"coffer/machine/history"
 	"coffer/machine/setup"
 	"coffer/seal"
+	"coffer/upstream/open"
 	"coffer/vault/client"
 )
 
@@ -94,7 +95,7 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 		onDisk.typed = ""
 		return err
 	}
-	open := func(ctx context.Context) error {
+	openAll := func(ctx context.Context) error {
 		s = &search{stolen: stolen, withoutKey: f.withoutKey}
 		return a.openBackups(ctx, f, s, found)
 	}
@@ -105,10 +106,13 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 
 	// Nest these steps so that Back works between them even after a correct password.
 	openAndChoose := func(ctx context.Context) error {
-		return ask.Steps(ctx, ask.Step{Run: open}, ask.Step{Run: choose})
+		return ask.Steps(ctx, ask.Step{Run: openAll}, ask.Step{Run: choose})
 	}
 	finish := func(ctx context.Context) error {
 		ask.DisableBack(ctx)
+		if !a.visiting {
+			ctx = open.WithoutMemo(ctx) // a recovery writes to the targets
+		}
 		s.ChooseLater = func(last, later *snapshot.Snapshot) (bool, error) {
 			return a.chooseLater(ctx, f, s, last, later)
 		}
@@ -117,7 +121,7 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 		a.working("Reading your settings")
 		return use(ctx, s)
 	}
-	return ask.Steps(ctx,
+	return ask.Steps(open.WithMemo(ctx),
 		ask.Step{Name: "Disk", Run: waitForDisk},
 		ask.Step{Name: "Key", Run: find},
 		ask.Step{Name: "Computer", Run: openAndChoose},

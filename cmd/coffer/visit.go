@@ -12,6 +12,7 @@ import (
 	"coffer/app"
 	"coffer/internal/action"
 	"coffer/machine"
+	"coffer/upstream/open"
 )
 
 // visitHelp ends the help of each command that uses [cli.onOrVisit].
@@ -53,7 +54,10 @@ func (a *cli) onOrVisit(from *fromFlags, do command) func(*cobra.Command, []stri
 		f.From = from.Host
 		from.Target = ""
 		from.Host = ""
-		return a.visit(cmd.Context(), f, func(m *machine.Machine) error { return do(cmd.Context(), m, args) })
+
+		// The command lists the same snapshots as the search has just done.
+		ctx := open.WithMemo(cmd.Context())
+		return a.visit(ctx, f, func(m *machine.Machine) error { return do(ctx, m, args) })
 	}
 }
 

@@ -26,6 +26,9 @@ var Fetchers = 32
 // indexFetchers is how many index objects are fetched at the same time. Each may take several MiB of memory.
 const indexFetchers = 8
 
+// tinyIndex is the size up to which an index object counts as small, in bytes. Each small backup leaves such an object.
+const tinyIndex = 64 << 10
+
 // List calls fn for each object of a folder of the repository. It logs and skips objects
 // whose names are not well formed.
 func (s *Store) List(ctx context.Context, dir string, fn func(pack.Name, upstream.Info)) error {
@@ -114,7 +117,11 @@ func (s *Store) refresh(ctx context.Context) error {
 
 		// Read the new objects, and the skimmed ones if the table now needs all their manifests.
 		fresh := slices.DeleteFunc(slices.Clone(names), func(n pack.Name) bool { return known[n] && !s.mustExpand(n) })
-		if err := s.EachIndex(ctx, fresh, s.ReadIndex, admit); err != nil {
+		atOnce := Fetchers
+		if countLarge(fresh, listed) > indexFetchers {
+			atOnce = indexFetchers
+		}
+		if err := s.eachIndex(ctx, fresh, atOnce, s.ReadIndex, admit); err != nil {
 			return err
 		}
 
@@ -122,6 +129,16 @@ func (s *Store) refresh(ctx context.Context) error {
 		s.dropUnlisted(known, listed)
 		return nil
 	})
+}
+
+// countLarge returns how many of the named index objects are larger than tinyIndex.
+func countLarge(names []pack.Name, listed map[pack.Name]upstream.Info) (n int) {
+	for _, name := range names {
+		if listed[name].Size > tinyIndex {
+			n++
+		}
+	}
+	return n
 }
 
 // dropUnlisted forgets index objects that the backend no longer lists and updates all pack states. Objects that this
@@ -269,8 +286,19 @@ func (s *Store) EachIndex(
 	read func(context.Context, pack.Name) ([]byte, error),
 	fn func(pack.Name, *pack.Index, error) error,
 ) error {
+	return s.eachIndex(ctx, names, indexFetchers, read, fn)
+}
+
+// eachIndex is like [Store.EachIndex], but holds up to atOnce objects in memory.
+func (s *Store) eachIndex(
+	ctx context.Context,
+	names []pack.Name,
+	atOnce int,
+	read func(context.Context, pack.Name) ([]byte, error),
+	fn func(pack.Name, *pack.Index, error) error,
+) error {
 	group, groupCtx := errgroup.WithContext(ctx)
-	group.SetLimit(min(Fetchers, indexFetchers))
+	group.SetLimit(min(Fetchers, atOnce))
 
 	// mu also covers the parsing, so that only one parsed index is in memory.
 	var mu sync.Mutex
