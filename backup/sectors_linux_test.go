@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -183,6 +184,27 @@ func TestOneBadBlock(t *testing.T) {
 	d.restoreAll("after healing")
 	if d.Failures() != before {
 		t.Error("a healed file still has its bad sector")
+	}
+}
+
+// A power cut truncates files, and repair tools pad them to a whole cluster. The daily cleanup must keep their parity.
+func TestChangedLength(t *testing.T) {
+	need.Slow(t)
+	d := newFailingDisk(t, small, fewFiles)
+	const cluster = 32 << 10
+	for path, size := range d.files("packs", "index", "snapshots") {
+		intact := d.read(path)
+		for _, length := range []int64{size - 1, max(0, size-8<<10), size/cluster*cluster + cluster} {
+			must(t, os.Truncate(filepath.Join(d.Dir, path), length))
+			d.remount()
+			must(t, d.backend.Parity().Tidy(t.Context(), d.conf.Keys.RepositoryID(), false))
+			d.restoreAll(fmt.Sprintf("%d of %d bytes in %s", length, size, path))
+
+			problems := d.check(maintenance.CheckOptions{})
+			if healed := bytes.Equal(d.read(path), intact); len(problems) > 0 || !healed {
+				t.Fatalf("%d of %d bytes in %s: %v, healed: %t", length, size, path, problems, healed)
+			}
+		}
 	}
 }
 

@@ -162,6 +162,13 @@ func (v *survey) examine(ctx context.Context, n int) error {
 		return nil
 	}
 
+	// Parity may restore the length. If it does not, the pack is reported below.
+	if _, listed := v.packs[name]; listed {
+		if err := v.repo.chunkStore.HealPack(ctx, name, v.table.Size(n), func(string, error) {}); err != nil {
+			return err
+		}
+	}
+
 	var damage error
 	info, err := v.repo.chunkStore.Backend().Head(ctx, store.PackName(name))
 	switch {

@@ -354,19 +354,28 @@ func (p protector) compare(ctx context.Context, repository fmt.Stringer) (*compa
 
 	c := &comparison{tables: contents.Tables, live: make(map[string][]parity.Entry)}
 	match := func(i upstream.Info) error {
-		if parity.FolderOf(i.Name) != folder || i.Size == 0 {
+		if parity.FolderOf(i.Name) != folder {
 			return nil
 		}
 
 		complete := true
+		found := false
 		for key := range parity.Keys(i.Name, i.Size+layout.TailSize) {
 			at, ok := contents.Records[key]
 			if ok {
 				c.live[at.File] = append(c.live[at.File], at.Entry)
 			}
 			complete = complete && ok
+			found = found || ok
 		}
-		if !complete {
+
+		// Damage may have changed the length, in which case the old records are needed more than ever.
+		if !found {
+			for _, at := range contents.Latest(i.Name) {
+				c.live[at.File] = append(c.live[at.File], at.Entry)
+			}
+		}
+		if !complete && i.Size > 0 {
 			c.missing = append(c.missing, unprotected{name: i.Name, size: i.Size})
 		}
 		return nil
@@ -451,13 +460,13 @@ func (p protector) Heal(ctx context.Context, name string) (err error) {
 	// The first pass only reads, so that a file which cannot be healed causes no write, and no error on a read-only disk.
 	view := p.records.View(p, name, file)
 	copyTo := func(w io.Writer) error {
-		_, err := upstream.CopyBody(ctx, w, io.NewSectionReader(view, 0, file.Length()), file.Length())
+		_, err := upstream.CopyBody(ctx, w, io.NewSectionReader(view, 0, view.Length()), view.Length())
 		if err == nil && view.Unverified > 0 {
 			err = fmt.Errorf("parity cannot repair all of it: %w", upstream.ErrDamaged)
 		}
 		return err
 	}
-	if err := copyTo(io.Discard); err != nil || view.Repaired == 0 {
+	if err := copyTo(io.Discard); err != nil || (view.Repaired == 0 && view.Length() == file.Length()) {
 		return cmp.Or(err, file.Close())
 	}
 

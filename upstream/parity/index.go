@@ -31,6 +31,7 @@ type Contents struct {
 	Tables  map[string]Table // by name of the parity file
 	Records map[Key]Location // the latest record of each key
 
+	latest map[[16]byte]Key // by the hash of a name: the first span of its latest records
 	listed time.Time
 }
 
@@ -74,6 +75,7 @@ func (c *Contents) update(disk Disk, folder string) error {
 			}
 		}
 	}
+	c.findLatest()
 	return nil
 }
 

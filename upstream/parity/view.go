@@ -38,6 +38,7 @@ type View struct {
 // View wraps the named object's file in a reader that repairs damaged blocks in memory. Closing the view closes the
 // file.
 func (x *Index) View(disk Disk, name string, file File) *View {
+	file = x.withOriginalLength(disk, name, file)
 	first := firstKey(name, file.Length())
 	return &View{File: file, index: x, disk: disk, name: name, first: first, spans: make(map[Key]*spanState)}
 }

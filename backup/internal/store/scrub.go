@@ -50,20 +50,27 @@ func (s *Store) HealSuspects(ctx context.Context, unhealed func(object string, e
 	s.mu.Unlock()
 
 	for n, size := range suspects {
-		err := s.scrub(ctx, PackName(n), unhealed, func(ctx context.Context) error {
-			body, err := s.OpenRange(ctx, n, size, 0, int64(size))
-			if err != nil {
-				return err
-			}
-			defer body.Close()
-			_, err = io.Copy(io.Discard, body)
-			return err
-		})
-		if err != nil {
+		if err := s.HealPack(ctx, n, size, unhealed); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// HealPack is like [Store.HealSuspects] for the pack n, whose size before encryption is given.
+func (s *Store) HealPack(ctx context.Context, n pack.Name, size uint32, unhealed func(object string, err error)) error {
+	if s.backend.Parity() == nil {
+		return nil
+	}
+	return s.scrub(ctx, PackName(n), unhealed, func(ctx context.Context) error {
+		body, err := s.OpenRange(ctx, n, size, 0, int64(size))
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		_, err = io.Copy(io.Discard, body)
+		return err
+	})
 }
 
 // HealDocuments verifies the encrypted metadata objects, such as indexes and snapshots, along with their parity data.
