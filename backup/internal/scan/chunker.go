@@ -25,7 +25,7 @@ type chunker struct {
 	writer      *store.Writer
 	gate        *sync.RWMutex // see run.gate
 	cutter      *chunk.Cutter
-	window      []byte
+	window      []byte        // see [chunker.add]
 	segmentSize int           // size of a full segment, in bytes
 	piece       int           // size of the chunks of a database, in bytes
 	small       [2]*store.Job // segments of small files: compressible and not compressible
@@ -38,7 +38,7 @@ func newChunker(st *store.Store, w *store.Writer, gate *sync.RWMutex) *chunker {
 		writer:      w,
 		gate:        gate,
 		cutter:      cutter,
-		window:      make([]byte, largest*3/2),
+		window:      make([]byte, largest*3/4),
 		segmentSize: st.Segment(),
 		piece:       min(cmp.Or(st.Piece(), pieceSize), largest),
 	}
@@ -70,12 +70,13 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 	var size int64  // number of bytes read
 	var rest []byte // the part of the window that is not cut yet
 	ended := false
+	window := c.window
 	for {
-		// Refill the window, so that it contains the largest possible chunk, or the rest of src.
-		if !ended && len(rest) < c.cutter.Params().Max {
-			at := copy(c.window, rest)
-			n, err := fill(src, c.window[at:])
-			rest = c.window[:at+n]
+		// Refill the window, so that at least two thirds of it are not cut yet, or it contains the rest of src.
+		if !ended && len(rest) < len(window)*2/3 {
+			at := copy(window, rest)
+			n, err := fill(src, window[at:])
+			rest = window[:at+n]
 			size += int64(n)
 
 			// An error that only wraps io.EOF is a failure.
@@ -92,6 +93,12 @@ func (c *chunker) add(src io.Reader, file *cursor, ids chunkIDs) error {
 			file.paged = isPaged(rest)
 		}
 		n := c.nextBorder(rest, file)
+
+		// Few chunks are larger than half the maximum, so the window makes room for them only when one turns up.
+		if largest := c.cutter.Params().Max; !ended && n == len(rest) && n < largest {
+			window = make([]byte, largest*3/2+1)
+			continue
+		}
 
 		// The pieces of a database and small files share segments.
 		small := file.paged || size <= int64(c.cutter.Params().Min)

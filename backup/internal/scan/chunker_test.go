@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/backup/internal/chunk"
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
 	"coffer/test/testsqlite"
@@ -103,5 +104,29 @@ func TestOnlySmallBusyFileIsReadAgain(t *testing.T) {
 		if !r.Partial || f.entry(r, "db").Flags&tree.Changed == 0 {
 			t.Errorf("a file of %d bytes is not marked as changed", size)
 		}
+	}
+}
+
+// The boundaries do not depend on the window, which is at first too small for the largest chunks.
+func TestWindowKeepsBoundaries(t *testing.T) {
+	f := newFixture(t)
+	cutter := f.st.Cutter()
+	largest := cutter.Params().Max
+	content := make([]byte, 6*largest)
+	rand.Read(content)
+	clear(content[largest:][:3*largest])
+
+	var want []chunk.ID
+	for rest := content; len(rest) > 0; {
+		n := cutter.Cut(rest)
+		want = append(want, f.st.Sum(rest[:n]))
+		rest = rest[n:]
+	}
+
+	intake, got := NewIntake(t.Context(), f.st), &knownIDs{store: f.st}
+	must(t, intake.chunker.add(bytes.NewReader(content), new(cursor), got))
+	must(t, intake.Finish())
+	if !slices.Equal(got.ids, want) {
+		t.Errorf("the %d chunks differ from the %d that the cutter makes", len(got.ids), len(want))
 	}
 }
