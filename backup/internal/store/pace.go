@@ -110,11 +110,10 @@ func (b *backlog) size() int64 {
 	return b.moving + b.resting.Load()
 }
 
-// reserve waits until the backlog is below the limit of p, and adds n bytes to it.
-func (b *backlog) reserve(ctx context.Context, p *pace, n int) error {
+// reserve waits until the backlog is below limit(), and adds n bytes to it.
+func (b *backlog) reserve(ctx context.Context, limit func() int64, n int) error {
 	for {
-		limit, _ := p.limits()
-		changed := b.tryReserve(limit, n)
+		changed := b.tryReserve(limit(), n)
 		if changed == nil {
 			return nil
 		}

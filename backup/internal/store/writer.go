@@ -160,7 +160,7 @@ func (w *Writer) Backlog() int64 { return w.backlog.size() }
 // Admit waits until the connection can take n more bytes, and calls submit, which may pass them to [Writer.Submit].
 // Without it, a Writer accepts as much as fits in its memory, which a slow connection may need many minutes for.
 func (w *Writer) Admit(n int, submit func() error) error {
-	if err := w.backlog.reserve(w.ctx, &w.store.pace, n); err != nil {
+	if err := w.backlog.reserve(w.ctx, w.backlogLimit, n); err != nil {
 		return err
 	}
 	defer w.backlog.add(-n)
@@ -333,6 +333,16 @@ func (w *Writer) share() int {
 	return max(w.store.format.PackSize/int(max(writers.Load(), 1)), minPack)
 }
 
+// backlogLimit returns the size of a full backlog in bytes. Each Writer needs other buffers too, so several of them
+// together get less than a single one.
+func (w *Writer) backlogLimit() int64 {
+	paced, _ := w.store.pace.limits()
+	if writers.Load() <= 1 {
+		return paced
+	}
+	return min(paced, 2*int64(w.share()))
+}
+
 // packSize returns the size from which a pack should be uploaded although it has more room, in bytes.
 func (w *Writer) packSize() int {
 	_, paced := w.store.pace.limits()
@@ -371,9 +381,9 @@ func (w *Writer) awaitEmptyPack() (*openPack, error) {
 
 	select {
 	case buf := <-w.free:
-		// The room for one more chunk lets the pack reach its share.
+		// The room for one more chunk of the usual size lets the pack reach its share.
 		format := &w.store.format
-		return newPack(buf, min(w.share()+format.Chunk.Max, format.PackSize)), nil
+		return newPack(buf, min(w.share()+format.Chunk.Max/2, format.PackSize)), nil
 	case <-w.ctx.Done():
 		return nil, context.Cause(w.ctx)
 	}
@@ -416,6 +426,11 @@ func (w *Writer) send() error {
 	for p := range w.full {
 		if err := w.upload(p); err != nil {
 			return err
+		}
+
+		// A Writer that shares the memory may not need this buffer again for long.
+		if writers.Load() > 2 {
+			p.out = new(bytes.Buffer)
 		}
 		w.free <- p.out
 		w.uploading.add(-1)
