@@ -13,7 +13,7 @@ import (
 )
 
 // The heap may grow by a fifth of its live size or by minGarbage bytes, whichever is more, but never beyond Go's
-// default. A fixed memory limit would make the collector thrash as the live heap approached it.
+// default. A low memory limit would make the collector thrash as the live heap approached it.
 const (
 	minPercent = 20
 	maxPercent = 100
@@ -23,9 +23,12 @@ const (
 // firstPercent postpones the first collection from a heap of 4 MB to 16 MB, which most commands never reach.
 const firstPercent = 400
 
-// Limit arranges for the GC percentage to be adjusted after every collection, unless GOGC is set. Call it once, from
-// main.
+// Limit arranges for the GC percentage to be adjusted after every collection, unless GOGC is set. Unless GOMEMLIMIT is
+// set, it also makes the collector work harder before the machine runs out of memory. Call it once, from main.
 func Limit() {
+	if total := machineMemory(); total > 0 && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(total / 3 * 2) // the rest is for the program's code and the system
+	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(firstPercent)
 		adjustAfterCollection()
