@@ -19,7 +19,7 @@ const (
 	longestUpload = 30 * time.Second
 
 	// minPack is the size below which a pack never counts as full, however slow the connection is. A prune merges only
-	// smaller packs, so it does not upload the packs of a slow connection again.
+	// much smaller packs, so it does not upload the packs of a slow connection again.
 	minPack = 1 << 20
 
 	// firstPack is the size of the pack that measures an unknown connection.

@@ -214,7 +214,7 @@ func (s *Store) Hasher() *chunk.Hasher { return chunk.NewHasher(s.secret) }
 // Small reports whether content of this size, with this number of chunks, is far from filling a pack even on a
 // slow connection. A prune merges such packs.
 func (s *Store) Small(size int64, chunks int) bool {
-	return size < int64(min(s.format.PackSize/4, minPack)) && chunks < packChunks/4
+	return size < int64(min(s.format.PackSize, minPack)/4) && chunks < packChunks/4
 }
 
 // Segment returns the size in bytes up to which small files are batched into one segment, the unit of compression.

@@ -456,7 +456,7 @@ func (w *Writer) upload(p *openPack) error {
 	w.packs.Add(1)
 	w.notePackStored(p.manifest)
 	w.backlog.add(-p.size)
-	if w.indexIsDue() {
+	if w.indexIsDue(p) {
 		return w.publishAll()
 	}
 	return w.publish(indexPacks, indexChunks)
@@ -489,11 +489,18 @@ func (w *Writer) uploadInPieces(p *openPack) error {
 	return nil
 }
 
-// indexIsDue reports whether indexTime has passed since it last returned true.
-func (w *Writer) indexIsDue() bool {
+// indexIsDue reports whether enough time has passed since it last returned true. p has just been uploaded.
+func (w *Writer) indexIsDue(p *openPack) bool {
+	// An unindexed pack is not only sent twice: a prune also has to verify and often to repack its duplicates. On a slow
+	// connection, that costs far more than another index object.
+	wait := indexTime
+	if p.size < w.store.format.PackSize/8 {
+		wait /= 2
+	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if time.Since(w.indexed) < indexTime {
+	if time.Since(w.indexed) < wait {
 		return false
 	}
 	w.indexed = time.Now()
