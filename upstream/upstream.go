@@ -321,7 +321,7 @@ const ArchivedHint = "Nothing is lost. At the provider, restore the objects from
 	"and remove the lifecycle rule that put them there."
 
 // SizeLimitHint is the remedy for a server that refuses large uploads.
-const SizeLimitHint = "If there is a reverse proxy, let it accept large requests. In nginx, set client_max_body_size to 0."
+const SizeLimitHint = "If there is a reverse proxy, let it accept large requests. In nginx, raise client_max_body_size."
 
 type borrowKey struct{}
 

@@ -257,6 +257,7 @@ func TestDamagedNewestSnapshotIsGap(t *testing.T) {
 	if err != nil || len(files) != 1 {
 		t.Fatal(files, err)
 	}
+	p.removeParity("target")
 	p.check(os.WriteFile(files[0], []byte("damaged"), 0o600))
 	p.check(os.RemoveAll(p.path(".cache")))
 

@@ -901,6 +901,7 @@ func TestRestoreFromNewestTarget(t *testing.T) {
 	if got := p.run(exitOK, "restore", p.path("letter"), "--to", "-"); got != "new" {
 		t.Errorf("printed %q", got)
 	}
+	p.removeParity("second")
 	if err := errors.Join(os.WriteFile(first[0], []byte("damaged"), 0o600), os.RemoveAll(p.path(".cache"))); err != nil {
 		t.Fatal(err)
 	}
@@ -1065,6 +1066,7 @@ func TestCheckOnTerminal(t *testing.T) {
 	if err != nil || len(snapshots) != 1 {
 		t.Fatalf("snapshots %q: %v", snapshots, err)
 	}
+	p.removeParity("target")
 	if err := os.WriteFile(snapshots[0], []byte("damage"), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -1131,6 +1133,7 @@ func TestRepairFromFiles(t *testing.T) {
 	if err != nil || len(packs) != 1 {
 		t.Fatalf("%q, %v", packs, err)
 	}
+	p.removeParity("target")
 	if err := os.Truncate(packs[0], 100); err != nil {
 		t.Fatal(err)
 	}

@@ -65,6 +65,7 @@ func TestDamageOnNewMachine(t *testing.T) {
 	must(t, putObject(t, c, "photos", "sound.jpg", "another photo"))
 	old.Must("coffer", "backup")
 	service.Kill()
+	old.Sh("rm -rf " + target + "/repo/*/parity")
 	for _, file := range damaged {
 		must(t, os.Truncate(file, 100))
 	}
