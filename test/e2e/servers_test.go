@@ -40,11 +40,11 @@ func testS3Server(t *testing.T, server *testminio.Server) *machine {
 		m.Write("src/photo", content)
 		m.Must("coffer", "backup")
 	}
-	m.Must("coffer", "forget", "--now", "--yes")
+	m.Must("coffer", "forget", "--now")
 	m.Must("coffer", "check")
 
 	heir := newMachine(t, server.Env()...)
-	got := heir.Must("coffer", "restore", m.Path("src/photo"), "--to", "-", "--target", address, "--paper-key", m.Path("key"))
+	got := heir.Must("coffer", "restore", heir.Path("src/photo"), "--to", "-", "--target", address, "--paper-key", m.Path("key"))
 	if got != photo {
 		t.Errorf("a new machine restores %d other bytes", len(got))
 	}
