@@ -274,7 +274,7 @@ func (r *restorer) abandon(cause error) {
 		f.mu.Unlock()
 	}
 
-	const giveUpIncomplete = true
+	giveUpIncomplete := !r.options.Resume
 	r.installDatabases(giveUpIncomplete)
 	for _, d := range slices.Backward(r.dirs) {
 		r.restoreMode(d)

@@ -77,6 +77,11 @@ type Options struct {
 	// process is root and other users can enter that place, the top file or directory is restricted to its owner.
 	Private bool
 
+	// Resume keeps the temporary files of an interrupted restore whatever their size, and completes them in place.
+	// Otherwise, only large ones are kept, and their data is copied. Use it only in a folder to which no other user can
+	// write.
+	Resume bool
+
 	// Merge lets existing directories keep their attributes.
 	Merge bool
 
@@ -619,6 +624,9 @@ func (r *restorer) planContent(ctx context.Context, f *outFile, isNew bool) erro
 
 	// A file without data is created and completed by a single empty write.
 	spans = slices.DeleteFunc(spans, func(s store.Span) bool { return s.Hole })
+	if r.options.Resume {
+		spans = r.adopt(f, spans)
+	}
 	if len(spans) == 0 {
 		f.pending.Store(1)
 		f.write(0, nil)

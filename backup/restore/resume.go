@@ -17,17 +17,17 @@ const resumeSize = 16 << 20
 // err. After other errors, such as a full disk, the space matters more.
 func (f *outFile) worthResuming(err error) bool {
 	interrupted := f.restorer.ctx.Err() != nil || errors.Is(err, upstream.ErrUnavailable)
-	return interrupted && f.entry.Size >= resumeSize
+	return f.restorer.options.Resume || (interrupted && f.entry.Size >= resumeSize)
 }
 
 // resume writes the chunks that an interrupted restore has left in the temporary file of f, and returns the other
 // spans. It copies the chunks that match their IDs instead of adopting that file, which somebody else may have planted
 // or may still have open.
 func (f *outFile) resume(ctx context.Context, spans []store.Span) (missing []store.Span) {
-	if f.entry.Size < resumeSize {
+	r := f.restorer
+	if f.entry.Size < resumeSize || r.options.Resume {
 		return spans
 	}
-	r := f.restorer
 	temp := tempName(f.entry.Name)
 	if f.dir.statRegular(temp).Type == 0 {
 		return spans
@@ -62,6 +62,45 @@ func (f *outFile) resume(ctx context.Context, spans []store.Span) (missing []sto
 			return false
 		}
 		f.write(s.Off, data)
+		return true
+	})
+}
+
+// adopt takes over the temporary file that an interrupted restore has left for f, and returns the spans that the
+// file still lacks. Unlike [outFile.resume], it needs neither time nor space for a copy. It hashes each chunk in the
+// file, so a power cut or another version of the file does no harm. If the temporary file is unusable, adopt returns
+// all spans, and the file is created afresh.
+func (r *restorer) adopt(f *outFile, spans []store.Span) []store.Span {
+	// Holes are never written, so old data in them would survive.
+	temp := f.dir.statRegular(tempName(f.entry.Name))
+	if temp.Type != tree.File || temp.Size > f.entry.Size || len(f.entry.Holes) > 0 {
+		return spans
+	}
+
+	// A complete file may already have its final mode, and be read-only.
+	const ownerWrites = 0o200
+	if temp.Mode&ownerWrites == 0 {
+		return spans
+	}
+	file, err := f.dir.File(tempName(f.entry.Name))
+	if err != nil {
+		return spans
+	}
+	defer file.Close()
+
+	f.created = true
+	f.closedAs = identify(file)
+	return slices.DeleteFunc(spans, func(s store.Span) bool {
+		if r.ctx.Err() != nil || s.Off+s.Len > temp.Size {
+			return false
+		}
+		if s.Len > int64(len(r.buf)) {
+			r.buf = make([]byte, s.Len)
+		}
+		if r.verifySpan(file, s) != nil {
+			return false
+		}
+		r.doneBytes.Add(s.Len)
 		return true
 	})
 }
