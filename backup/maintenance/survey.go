@@ -62,6 +62,13 @@ func (m *Maintainer) newSurvey(read indexReader) *survey {
 	}
 }
 
+// FindLostPacks marks the indexed packs that are missing or truncated as lost, so that [snapshot.Catalog.Lacking]
+// reports their chunks. It reads no pack, and changes nothing in the repository. The caller must have read the
+// tombstones.
+func (m *Maintainer) FindLostPacks(ctx context.Context) error {
+	return m.newSurvey(m.chunkStore.ReadIndex).build(ctx)
+}
+
 // build loads the index into the survey's chunk table and compares it with the packs in the backend. The caller must
 // have read the tombstones.
 //
