@@ -251,9 +251,10 @@ bench-memory: ## the memory use of the service, a restore and recover.html with 
 	go run ./test/bench/memory $(ARGS)
 
 .PHONY: bench-phone
-bench-phone: ## the memory use of an app's backup of 2 GB, and the upload for 100 new messages (ARGS="-phone.scale 0.1")
+bench-phone: ## the memory use of an app's backup of 2 GB, the upload for 100 new messages, and the cost of 60 nights (ARGS="-phone.scale 0.1")
 	@.ci/need sqlite3
 	go test -timeout 0 -run '^$$' -bench Phone -benchtime 1x ./appbackup -args $(ARGS)
+	go test -count=1 -timeout 0 -v -run '^TestNightsAreCheap$$' ./appbackup -args -phone.nights $(ARGS)
 
 .PHONY: bench-vault
 bench-vault: ## recoveries, guesses, an app with 100,000 users, and a start with a million accounts (ARGS="-users 5000")

@@ -12,7 +12,7 @@
 // on or, after that, the one that restored it most recently.
 //
 // Each snapshot contains the export, which is a copy of the app's mutable [Data], and optionally a folder of
-// immutable files such as photos.
+// immutable files such as photos. The export comes first, both in backups and in restores.
 //
 // # Passwords
 //
@@ -54,12 +54,21 @@ type Config struct {
 	// Drive stores the backup.
 	Drive Drive
 
+	// User keeps the backups of several accounts apart if they use the same drive. It is an ID that the app assigns
+	// to the account, and must be the same on all of the user's phones forever. The drive sees its SHA-256 hash, so do
+	// not use a phone number. Leave it empty if the app has no accounts, or if earlier backups were made without it.
+	User string
+
 	// Data exports and imports the app's mutable data.
 	Data Data
 
 	// Files is the optional absolute path of a folder of immutable files, such as photos. It must exist before the
 	// first Run, and must neither overlap with StateDir nor contain a database.
 	Files string
+
+	// Keep is how long a snapshot can be restored, unless the drive is full. Zero means a week. The newest snapshot is
+	// always kept.
+	Keep time.Duration
 
 	// Account is required for passwords and optional otherwise. Without it, a restore cannot detect that the drive
 	// has been rolled back.
@@ -154,6 +163,8 @@ func (c *Config) check() error {
 		return errNested
 	case !looksRandom(c.DeviceKey):
 		return fmt.Errorf("%w: DeviceKey must be 32 random bytes", ErrInput)
+	case c.Keep < 0:
+		return fmt.Errorf("%w: Keep must not be negative", ErrInput)
 	case c.Drive == nil || c.Data == nil:
 		return fmt.Errorf("%w: Drive and Data are required", ErrInput)
 	}
@@ -186,7 +197,16 @@ const (
 // Status describes a backup based on what is stored on this phone.
 type Status struct {
 	State State
-	Last  time.Time // start of the last complete snapshot made or restored on this phone; zero if none
+	Last  time.Time // time of the export in the last snapshot made or restored on this phone; zero if none
+
+	// MissingCount is the number of [Config.Files] that this snapshot lacks, because they were not uploaded yet, did
+	// not fit, or were unreadable or lost. MissingFiles has the relative paths of the first 1,000, with slashes.
+	MissingCount int
+	MissingFiles []string
+
+	// TakeoverPending means that Restore could not write to the drive, so the old phone may still be making backups.
+	// The next Run that can write takes over.
+	TakeoverPending bool
 
 	// FilesPending means that [Backup.RestoreFiles] has yet to download some of [Config.Files].
 	FilesPending bool
@@ -224,6 +244,9 @@ func (s *state) status() Status {
 		return status
 	}
 
+	status.MissingCount = s.MissingCount
+	status.MissingFiles = s.Missing
+	status.TakeoverPending = s.Unclaimed
 	status.Key = s.Profile.Has(keyring.MethodPaper)
 	status.Passkeys = passkeyIDs(s.Profile)
 	if s.Profile.Has(keyring.MethodPassword) {

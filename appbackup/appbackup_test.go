@@ -31,6 +31,7 @@ func TestOpenRefusesBadConfig(t *testing.T) {
 		"the same folder":   func(c *Config) { c.StateDir = c.Files + "/" },
 		"Files is the root": func(c *Config) { c.Files = "/" },
 		"no Drive":          func(c *Config) { c.Drive = nil },
+		"negative Keep":     func(c *Config) { c.Keep = -day },
 		"no Data":           func(c *Config) { c.Data = nil },
 		"no DeviceKey":      func(c *Config) { c.DeviceKey = nil },
 		"short DeviceKey":   func(c *Config) { c.DeviceKey = c.DeviceKey[:31] },

@@ -86,8 +86,9 @@ func (c *call) greatestClaim(ctx context.Context) (greatest claim, err error) {
 }
 
 // takeOver makes this phone the owner of the backup. Ownership goes to the phone with the highest fencing token, so it
-// writes a new highest token to the drive and the user's account. The caller must save the state.
-func (c *call) takeOver(ctx context.Context) error {
+// chooses a new highest token, has put write it to the drive, and writes it to the user's account. The caller must save
+// the state.
+func (c *call) takeOver(ctx context.Context, put func(context.Context) error) error {
 	greatest, err := c.greatestClaim(ctx)
 	if err != nil {
 		return err
@@ -103,6 +104,15 @@ func (c *call) takeOver(ctx context.Context) error {
 		return err
 	}
 
+	c.Unclaimed = true
+	if err := put(ctx); err != nil {
+		return err
+	}
+	return c.saveEntry(ctx, n, noNewBackup)
+}
+
+// putClaim writes this phone's claim to the drive. The caller must save the state.
+func (c *call) putClaim(ctx context.Context) error {
 	if err := c.put(ctx, c.claimsPrefix()+string(c.Claim), "\n"); err != nil {
 		return err
 	}
@@ -110,7 +120,15 @@ func (c *call) takeOver(ctx context.Context) error {
 	// Postpone the first maintenance run. For up to an hour, the drive may list only part of the old phone's last
 	// snapshot, which maintenance would mistake for damage.
 	c.Maintained = time.Now()
-	return c.saveEntry(ctx, n, noNewBackup)
+	c.Unclaimed = false
+	return nil
+}
+
+// putClaimIfPossible is like putClaim, but leaves the claim to the next Run if the drive does not accept it, because a
+// restore must not depend on writing. [Status.TakeoverPending] reports this, and Run reports the reason.
+func (c *call) putClaimIfPossible(ctx context.Context) error {
+	_ = c.backend.tolerate(func() error { return c.putClaim(ctx) })
+	return ctx.Err()
 }
 
 // checkOwner returns [ErrMoved] or [ErrNoBackup] unless the drive shows that this phone owns the backup.
@@ -135,6 +153,12 @@ func (c *call) checkOwner(ctx context.Context) error {
 	// newestProfile returns a different repository either because that one is newer or because our own profile was
 	// lost. The creation times tell the two cases apart.
 	otherComesFirst := newest.Repository != c.Profile.Repository
+
+	// A phone that has yet to write its claim can only tell from the profile that the backup still exists.
+	if c.Unclaimed && !otherComesFirst && !newest.Created.IsZero() {
+		claimExists = true
+	}
+
 	switch {
 	case otherComesFirst && !claimExists:
 		return errClaimGone
@@ -180,9 +204,9 @@ func (p position) after(other position) bool {
 	return p.Order.After(other.Order)
 }
 
-// put writes a small object.
+// put writes a small object, which may use the reserve.
 func (c *call) put(ctx context.Context, name, text string) error {
-	_, err := c.backend.Put(ctx, name, strings.NewReader(text), int64(len(text)), upstream.PutOptions{})
+	_, err := c.backend.Put(ctx, name, strings.NewReader(text), int64(len(text)), upstream.PutOptions{Reserve: true})
 	return err
 }
 

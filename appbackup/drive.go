@@ -42,6 +42,13 @@ type Drive interface {
 	Delete(ctx context.Context, id string) error
 }
 
+// SpaceReporter is a [Drive] that knows its free space. Implementing it is optional, but without it, a file that does
+// not fit fills the drive again every few days.
+type SpaceReporter interface {
+	// Free returns the number of bytes that the drive can still store, or [math.MaxInt64] if it has no limit.
+	Free(ctx context.Context) (int64, error)
+}
+
 // Object describes an object of a [Drive].
 type Object struct {
 	ID   string    // as returned by Put
@@ -59,6 +66,9 @@ type driveBackend struct {
 	drive  Drive
 	policy upstream.RetryPolicy
 	failed func(error) // called when a request fails permanently, except for a full drive
+
+	folder  string // prefix of all names in the drive; see [Config.User]
+	reserve string // prefix of the reserve's names; "" if no repository is open
 
 	mu      sync.Mutex // protects the following fields
 	listed  time.Time
@@ -210,7 +220,10 @@ func (b *driveBackend) list(ctx context.Context) error {
 	b.listed = began
 	b.objects = make(map[string][]Object)
 	for _, o := range all {
-		b.apply(change{Object: o})
+		if name, own := strings.CutPrefix(o.Name, b.folder); own {
+			o.Name = name
+			b.apply(change{Object: o})
+		}
 		b.latest = o.Time
 	}
 	for _, c := range changes {
@@ -293,6 +306,14 @@ func (o Object) info() upstream.Info {
 	return upstream.Info{Name: o.Name, Size: o.Size, ModTime: o.Time, ETag: fmt.Sprint(o.ID, "-", o.Time.UnixNano())}
 }
 
+// tolerate calls work, during which a failed request does not abort the whole call. No other goroutine may use b.
+func (b *driveBackend) tolerate(work func() error) error {
+	failed := b.failed
+	defer func() { b.failed = failed }()
+	b.failed = func(error) {}
+	return work()
+}
+
 func (b *driveBackend) Head(ctx context.Context, name string) (upstream.Info, error) {
 	o, err := b.newest(ctx, name)
 	return o.info(), err
@@ -313,7 +334,11 @@ func (b *driveBackend) Put(
 		return upstream.Info{}, upstream.ErrExists
 	}
 
-	stored, err := b.send(ctx, name, body, size)
+	content, err := contentOf(ctx, body, size)
+	if err != nil {
+		return upstream.Info{}, err
+	}
+	stored, err := b.sendUsingReserve(ctx, name, content, options)
 	if err != nil {
 		return upstream.Info{}, err
 	}
@@ -328,14 +353,9 @@ func (b *driveBackend) Put(
 
 // send uploads an object without deleting older objects of the same name. The result is timestamped by the phone's
 // clock.
-func (b *driveBackend) send(ctx context.Context, name string, body io.Reader, size int64) (Object, error) {
-	content, err := contentOf(ctx, body, size)
-	if err != nil {
-		return Object{}, err
-	}
-
+func (b *driveBackend) send(ctx context.Context, name string, content []byte) (Object, error) {
 	id, err := askDrive(ctx, b, "Drive.Put of "+name, func() (string, error) {
-		id, err := b.drive.Put(ctx, name, content)
+		id, err := b.drive.Put(ctx, b.folder+name, content)
 		if err == nil && id == "" {
 			return "", errors.New("it returned no ID")
 		}
@@ -464,8 +484,19 @@ func (b *driveBackend) List(ctx context.Context, prefix, after string, visit fun
 	return nil
 }
 
-func (b *driveBackend) ListsLate() bool                     { return true }
-func (b *driveBackend) Free(context.Context) (int64, error) { return math.MaxInt64, nil }
-func (b *driveBackend) Locker() upstream.Locker             { return nil }
-func (b *driveBackend) Parity() upstream.Parity             { return nil }
-func (b *driveBackend) Close() error                        { return nil }
+// Free returns the free space in bytes, or [math.MaxInt64] if it is unknown.
+func (b *driveBackend) Free(ctx context.Context) (int64, error) {
+	reporter, ok := b.drive.(SpaceReporter)
+	if !ok {
+		return math.MaxInt64, nil
+	}
+	return askDrive(ctx, b, "Drive.Free", func() (int64, error) {
+		free, err := reporter.Free(ctx)
+		return max(free, 0), temporaryUnlessDenied(err)
+	})
+}
+
+func (b *driveBackend) ListsLate() bool         { return true }
+func (b *driveBackend) Locker() upstream.Locker { return nil }
+func (b *driveBackend) Parity() upstream.Parity { return nil }
+func (b *driveBackend) Close() error            { return nil }

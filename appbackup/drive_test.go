@@ -78,9 +78,18 @@ func TestBrokenDrives(t *testing.T) {
 				before := p.status()
 				time.Sleep(time.Minute)
 				wantCode(t, p.say("tuesday"), c.code)
-				wantCode(t, next.Restore(t.Context(), RestoreOptions{AcceptDamage: true}), c.code)
-				if !reflect.DeepEqual(p.status(), before) || next.chat != "" {
-					t.Error("a failed call has had its effect")
+				if !reflect.DeepEqual(p.status(), before) {
+					t.Error("a failed backup has had its effect")
+				}
+
+				err := next.Restore(t.Context(), RestoreOptions{AcceptDamage: true})
+				if canRead := !c.drive.shortGet && c.drive.listErr == nil; canRead {
+					must(t, err)
+				} else {
+					wantCode(t, err, c.code)
+				}
+				if (next.chat == "monday") != (err == nil) {
+					t.Errorf("restored %q: %v", next.chat, err)
 				}
 			})
 		})

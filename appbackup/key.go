@@ -63,12 +63,14 @@ func (b *Backup) TurnOnWithKey(ctx context.Context, typed string) error {
 	})
 }
 
+var errDriveHasBackup = fmt.Errorf("%w: the drive already has a backup", ErrExists)
+
 // prepareRepository chooses the repository ID for a new backup and saves it in the local state. It returns
 // [ErrExists] if the drive or the account shows that the user already has a different backup.
 func (c *call) prepareRepository(ctx context.Context) error {
 	inDrive, err := c.newestProfile(ctx)
 	if err == nil && inDrive.Repository != c.Profile.Repository {
-		return fmt.Errorf("%w: the drive already has a backup", ErrExists)
+		return errDriveHasBackup
 	}
 	if err != nil && !errors.Is(err, keyring.ErrNotSetUp) {
 		return err
@@ -112,7 +114,7 @@ func (c *call) turnOn(ctx context.Context) error {
 	if err := c.openRepo(); err != nil {
 		return err
 	}
-	if err := c.takeOver(ctx); err != nil {
+	if err := c.takeOver(ctx, c.putClaim); err != nil {
 		return err
 	}
 	if err := c.eraseOtherStates(); err != nil {

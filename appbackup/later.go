@@ -14,8 +14,8 @@ import (
 )
 
 // RestoreFiles downloads the files postponed by [RestoreOptions.FilesLater], if any. It requires state [On]. Files
-// appear atomically and existing ones are skipped, so the call can be canceled to make way for [Backup.Run] and
-// resumed later.
+// appear atomically, the small ones first. The call can be canceled to make way for [Backup.Run], and the next one
+// continues where it stopped, also within a file.
 //
 // It returns [ErrDamaged] if some files are missing from the drive. With acceptDamage, which needs the user's
 // consent, it abandons those files instead.

@@ -78,6 +78,7 @@ func passwordPhone(t *testing.T, server *appServer) (*phone, *cloud, *userAccoun
 func (p *phone) makeUpkeepDue() {
 	must(p.t, p.do(p.t.Context(), On, func(c *call, _ context.Context) error {
 		c.Maintained = time.Time{}
+		c.Checked = time.Time{}
 		c.VaultChecked = time.Time{}
 		return c.save()
 	}))

@@ -303,7 +303,7 @@ func backUpVideoWithKills(t *testing.T, megabytes int) (kills int) {
 		if !killed {
 			break
 		}
-		if kills == megabytes || !p.status().Last.IsZero() {
+		if status := p.status(); kills == megabytes || status.Last.IsZero() || status.MissingCount != 1 {
 			t.Fatalf("after %d kills, the status is %+v", kills, p.status())
 		}
 	}

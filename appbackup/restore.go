@@ -1,9 +1,11 @@
 package appbackup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +17,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
+	"coffer/backup/tree"
 	"coffer/internal/durable"
 	"coffer/keyring"
 )
@@ -39,7 +42,10 @@ type RestoreOptions struct {
 
 // Restore restores the app's data and changes the state from [Restoring] to [On]. It first adds missing files to
 // [Config.Files], never overwriting existing ones. It then downloads the whole export, makes this phone the owner of
-// the backup and calls [Data.Import]. A retry keeps the files that were already restored.
+// the backup and calls [Data.Import]. A retry continues where the last call stopped, also within a file.
+//
+// Restore works even if the drive accepts no uploads; see [Status.TakeoverPending]. It skips the files that the old
+// phone had not uploaded, which [Status.MissingFiles] lists afterwards.
 //
 // Its errors include:
 //   - [ErrNoBackup]: there is no complete snapshot, or none before o.Before.
@@ -73,6 +79,9 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 		if err := c.restoreExport(ctx, chosen); err != nil {
 			return err
 		}
+		if err := c.recordSnapshot(ctx, chosen); err != nil {
+			return err
+		}
 
 		// The download may have taken hours, in which the old phone was still the owner.
 		c.backend.forgetListing()
@@ -92,7 +101,7 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 		if !lostFiles {
 			c.repo.MarkRestored(chosen.Source, chosen.Order(), "")
 		}
-		if err := c.takeOver(ctx); err != nil {
+		if err := c.takeOver(ctx, c.putClaimIfPossible); err != nil {
 			return err
 		}
 		return c.importExport(ctx, chosen)
@@ -209,34 +218,94 @@ func (c *call) postponeFiles(ctx context.Context, s *snapshot.Snapshot) error {
 	return durable.MkdirAll(c.config.Files, 0o700)
 }
 
+// largeFileBytes is the size from which a file is restored after the others, so that videos do not hold up photos.
+const largeFileBytes = 4 << 20
+
 // restoreFiles downloads the files of s that are missing from Files, and reports whether it skipped damaged ones.
 func (c *call) restoreFiles(ctx context.Context, s *snapshot.Snapshot, acceptDamage bool) (lost bool, err error) {
 	if has, err := c.hasFiles(ctx, s); !has {
 		return false, err
 	}
 
-	// Skip existing paths, but descend into folders that exist on both sides, since they may be incomplete.
-	exists := func(path string, dir bool) bool {
-		info, err := os.Lstat(filepath.Join(c.config.Files, strings.TrimPrefix(path, filesName+"/")))
-		return err == nil && !(dir && info.IsDir())
+	// The restore below reports a damaged directory.
+	large := make(map[string]bool)
+	neverSaved := make(map[string]bool)
+	err = c.walkFiles(ctx, s, func(path string, e snapshot.Entry) {
+		if e.Missing {
+			neverSaved[path] = true
+		} else if e.Size >= largeFileBytes {
+			large[path] = true
+		}
+	})
+	if err != nil && !isDamage(err) {
+		return false, err
 	}
-	o := restore.Options{To: c.config.Files, Paths: []string{filesName}, Skip: exists, SyncEach: true}
-	err = c.restoreArea(ctx, s, o)
-	if acceptDamage && errors.Is(err, ErrDamaged) {
-		return true, nil
+
+	err = c.restoreFilesExcept(ctx, s, func(path string) bool { return neverSaved[path] || large[path] })
+	if len(large) > 0 && (err == nil || errors.Is(err, ErrDamaged)) {
+		err = cmp.Or(c.restoreFilesExcept(ctx, s, func(path string) bool { return neverSaved[path] }), err)
 	}
-	return false, err
+
+	lost = acceptDamage && errors.Is(err, ErrDamaged)
+	if err != nil && !lost {
+		return false, err
+	}
+	return lost, c.removePartialFiles()
 }
 
-// restoreExport downloads the app's exported data from snapshot s into an empty folder, from which [Data.Import] will
-// read it.
+// restoreFilesExcept downloads the files of s that are missing from Files, unless skip returns true for their path in
+// that folder.
+func (c *call) restoreFilesExcept(ctx context.Context, s *snapshot.Snapshot, skip func(path string) bool) error {
+	// Skip existing paths, but descend into folders that exist on both sides, since they may be incomplete.
+	skipOrExists := func(path string, dir bool) bool {
+		path = strings.TrimPrefix(path, filesName+"/")
+		info, err := os.Lstat(filepath.Join(c.config.Files, path))
+		exists := err == nil && !(dir && info.IsDir())
+		return exists || skip(path)
+	}
+	return c.restoreArea(ctx, s, restore.Options{To: c.config.Files, Paths: []string{filesName}, Skip: skipOrExists})
+}
+
+// removePartialFiles removes the downloads that were interrupted and then no longer needed, for example because the
+// old phone has deleted the file meanwhile.
+func (c *call) removePartialFiles() error {
+	// The final slash makes the walk follow a symlink to the folder.
+	err := filepath.WalkDir(c.config.Files+"/", func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && !entry.IsDir() && tree.IsTemporary(entry.Name()) {
+			err = os.Remove(path)
+		}
+
+		// The app may be deleting files.
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("removing partial downloads: %w", err)
+	}
+	return nil
+}
+
+// downloadOf returns the folder into which the export of s is downloaded.
+func (c *call) downloadOf(s *snapshot.Snapshot) string {
+	return filepath.Join(c.path(downloadDir), s.ID)
+}
+
+// restoreExport downloads the app's exported data from snapshot s, continuing an earlier download of the same
+// snapshot.
 func (c *call) restoreExport(ctx context.Context, s *snapshot.Snapshot) error {
-	// An interrupted Import may have changed the last copy.
+	// StateDir has room for only one export, so remove the one of an interrupted Import or of another snapshot.
 	if err := os.RemoveAll(c.path(exportDir)); err != nil {
 		return fmt.Errorf("removing the last export: %w", err)
 	}
+	if _, err := os.Stat(c.downloadOf(s)); err != nil {
+		if err := os.RemoveAll(c.path(downloadDir)); err != nil {
+			return fmt.Errorf("removing the last download: %w", err)
+		}
+	}
 
-	err := c.restoreArea(ctx, s, restore.Options{To: c.path(exportDir), Paths: []string{exportName}})
+	err := c.restoreArea(ctx, s, restore.Options{To: c.downloadOf(s), Paths: []string{exportName}, Discard: true})
 	if errors.Is(err, ErrDamaged) {
 		return fmt.Errorf("%w, in the export of %s", err, s.Time.UTC().Format(time.RFC3339))
 	}
@@ -260,6 +329,8 @@ func (c *call) restoreArea(ctx context.Context, s *snapshot.Snapshot, o restore.
 	}
 	o.Strip = true
 	o.Merge = true
+	o.Resume = true
+	o.SyncEach = true
 	o.Progress = c.progress
 
 	result, err := c.repo.Restore(ctx, s, o)
@@ -282,6 +353,10 @@ func (c *call) restoreArea(ctx context.Context, s *snapshot.Snapshot, o restore.
 
 // importExport passes the restored export to the app, deletes it, and changes the state to [On].
 func (c *call) importExport(ctx context.Context, s *snapshot.Snapshot) error {
+	// Import may change the files, so no later restore may resume from them.
+	if err := os.Rename(c.downloadOf(s), c.path(exportDir)); err != nil {
+		return err
+	}
 	if err := c.config.Data.Import(ctx, c.path(exportDir)); err != nil {
 		return fmt.Errorf("%w: Import: %v", ErrFailed, err)
 	}
@@ -290,6 +365,5 @@ func (c *call) importExport(ctx context.Context, s *snapshot.Snapshot) error {
 	}
 
 	c.State = On
-	c.Last = s.Time
 	return c.save()
 }

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/upstream"
@@ -20,29 +19,27 @@ import (
 // checkpointEvery bounds the work lost when the app is killed, not counting packs in flight. Tests shorten it.
 var checkpointEvery = 30 * time.Second
 
-// Run makes a snapshot. It requires state [On] and should be called at least nightly. Every 30 seconds it completes
-// the uploads in progress and stores a checkpoint, from which the next Run resumes after an error or interruption.
+// Run makes a backup. It requires state [On] and should be called at least nightly. It stores the export first, which
+// can then be restored, and continues with the new files, the smallest first. Every 30 seconds it completes the uploads
+// in progress and stores a checkpoint, from which the next Run resumes after an error or interruption.
 //
-// At most once every 20 hours, Run also performs maintenance: it checks the password, verifies 1/26 of the stored
-// data, repairs damage and applies the retention policy. That policy keeps the last snapshot of each hour for 30
-// days, counting only days with a snapshot, and deletes previous phones' snapshots 30 days after this phone's first
-// one.
+// At most once every 20 hours, Run also performs maintenance: it checks the password, and deletes the snapshots that
+// are older than [Config.Keep]. Previous phones' snapshots are deleted 30 days after this phone's first one. Every 30
+// days, or if it sees signs of damage, Run verifies all metadata and about 32 MiB of the data, and repairs them.
 //
-// Errors from the backup itself include:
+// After an error, [Backup.Status] shows whether the export was stored, and which files are missing. Errors include:
+//   - [ErrFull]: the export, some files or the reserve for the next exports do not fit. Run then frees all space that
+//     is needed neither for the newest export, nor for the files that the app still has, nor for previous phones'
+//     snapshots. This takes two more nights.
 //   - [ErrMoved]: another phone owns the backup, or StateDir has been rolled back.
-//   - [ErrNoBackup]: the backup was deleted, or this is a different drive.
+//   - [ErrNoBackup]: the backup was deleted, or this is a different drive; see [Backup.Move].
 //   - [ErrInput]: Export wrote nothing, or Files is missing or contains a database.
-//
-// If Files contains a database or an unreadable file, Run stores everything else, but the snapshot does not count as
-// complete.
-//
-// If only the account update or maintenance fails, [Backup.Status] still shows the new snapshot. Such errors include:
 //   - [ErrDamaged]: the drive has lost older snapshots.
 //   - [ErrNoTries]: wrong guesses have disabled the password. This is returned until the user sets a new one.
-//   - [ErrFailed]: among other causes, too few vault servers are able to return the key.
+//   - [ErrFailed]: among other causes, a file is unreadable, or too few vault servers are able to return the key.
 func (b *Backup) Run(ctx context.Context) error { return b.do(ctx, On, (*call).run) }
 
-// run makes a snapshot if this phone is still the owner, and then performs maintenance.
+// run makes a backup if this phone is still the owner, and then performs maintenance.
 func (c *call) run(ctx context.Context) error {
 	if err := c.openRepo(); err != nil {
 		return err
@@ -55,25 +52,33 @@ func (c *call) run(ctx context.Context) error {
 	if _, err := c.loadNoteAsOwner(ctx); errors.Is(err, ErrMoved) {
 		return err
 	}
-
-	s, err := c.backUp(ctx)
-	if errors.Is(err, upstream.ErrFull) && isDue(c.Maintained) {
-		// Only pruning frees space. If that fails too, the full drive is still the error to report.
-		_ = c.forgetAndPrune(ctx)
+	if c.Unclaimed {
+		if err := c.putClaim(ctx); err != nil {
+			return err
+		}
+		if err := c.save(); err != nil {
+			return err
+		}
 	}
 
-	// A snapshot that lacks some files comes with an error, but is recorded nevertheless.
-	if s == nil {
+	// A snapshot that lacks some files comes with an error, but is recorded nevertheless. A full drive needs
+	// maintenance even without a snapshot, because only pruning frees space.
+	s, err := c.backUp(ctx)
+	if s == nil && !errors.Is(err, upstream.ErrFull) {
 		return err
 	}
 	return c.afterBackup(ctx, s, err)
 }
 
-// afterBackup records the new snapshot s in the user's account, then runs the password check and drive maintenance if
-// they are due. The error argument says why s is incomplete, or is nil. afterBackup returns the most important error
-// among that argument and its own failures.
-func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, lacking error) error {
-	noteErr := c.updateNote(ctx, positionOf(s))
+// afterBackup records the new snapshot s, if any, in the user's account. It then runs the password check and drive
+// maintenance if they are due. backupErr is the error from [call.backUp]. afterBackup returns the most important error
+// among backupErr and its own failures.
+func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, backupErr error) error {
+	newest := noNewBackup
+	if s != nil {
+		newest = positionOf(s)
+	}
+	noteErr := c.updateNote(ctx, newest)
 	if errors.Is(noteErr, ErrMoved) {
 		return noteErr
 	}
@@ -85,58 +90,9 @@ func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, lacking er
 		vaultErr = c.checkVault(ctx)
 	}
 	if isDue(c.Maintained) {
-		driveErr = c.maintain(ctx)
+		driveErr = c.maintain(ctx, errors.Is(backupErr, upstream.ErrFull))
 	}
-	return cmp.Or(driveErr, lacking, noteErr, vaultErr)
-}
-
-// backUp exports the app's data and stores it as a snapshot. On success it records the time for [Backup.Status].
-//
-// It returns both a snapshot and an error if files were left out, or if a concurrent prune may delete some of the data
-// ([snapshot.ErrUnconfirmed]).
-func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
-	if err := c.checkFiles(); err != nil {
-		return nil, err
-	}
-
-	// If the export cannot be removed now, the next run reports it.
-	defer os.RemoveAll(c.path(exportDir))
-	if err := c.export(ctx); err != nil {
-		return nil, err
-	}
-
-	areas := newAppSource(ctx, c.path(exportDir), c.config.Files, c.stop)
-	if c.filesPending() {
-		areas.pending, areas.pendingErr = c.pendingFiles(ctx)
-	}
-	s, report, err := c.repo.Backup(ctx, backup.BackupOptions{
-		Source:   source,
-		Path:     source,
-		Host:     string(c.Claim),
-		Files:    areas,
-		Every:    checkpointEvery,
-		Progress: c.progress,
-	})
-
-	// In this case, the snapshot is stored, but a prune may delete some of its data.
-	if errors.Is(err, snapshot.ErrUnconfirmed) {
-		return s, err
-	}
-	if err != nil {
-		return nil, err
-	}
-
-	if areas.files != nil && areas.files.database.Load() != nil {
-		const text = "%w: Files contains the database %s; move it out of Files, and copy it in Export"
-		return s, fmt.Errorf(text, ErrInput, *areas.files.database.Load())
-	}
-	if len(report.Failed) > 0 {
-		return s, cmp.Or(areas.pendingErr, c.fileError(report.Failed[0]))
-	}
-
-	c.Last = s.Time
-	c.First = cmp.Or(c.First, s.Time)
-	return s, c.save()
+	return cmp.Or(driveErr, backupErr, noteErr, vaultErr)
 }
 
 // fileError returns the error for a file that could not be backed up, normally [ErrFailed]. It returns [ErrDamaged] if
@@ -183,33 +139,34 @@ func (c *call) checkFiles() error {
 	return nil
 }
 
-// export has the app write its data into an empty folder, and validates the result.
-func (c *call) export(ctx context.Context) error {
+// export has the app write its data into an empty folder, validates the result, and returns its size in bytes.
+func (c *call) export(ctx context.Context) (size int64, err error) {
 	dir := c.path(exportDir)
 	if err := os.RemoveAll(dir); err != nil {
-		return fmt.Errorf("removing the last export: %w", err)
+		return 0, fmt.Errorf("removing the last export: %w", err)
 	}
 	if err := os.Mkdir(dir, 0o700); err != nil {
-		return err
+		return 0, err
 	}
 	if err := c.config.Data.Export(ctx, dir); err != nil {
-		return fmt.Errorf("%w: Export: %v", ErrFailed, err)
+		return 0, fmt.Errorf("%w: Export: %v", ErrFailed, err)
 	}
 
 	// The export must contain at least one file, and nothing except files and folders.
 	files := 0
-	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
+	err = filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
 		switch {
-		case err != nil || entry.IsDir():
+		case err != nil || info.IsDir():
 			return err
-		case !entry.Type().IsRegular():
-			return fmt.Errorf("%w: Export wrote %s, which is not a regular file", ErrInput, entry.Name())
+		case !info.Mode().IsRegular():
+			return fmt.Errorf("%w: Export wrote %s, which is not a regular file", ErrInput, info.Name())
 		}
 		files++
+		size += info.Size()
 		return nil
 	})
 	if err == nil && files == 0 {
-		return fmt.Errorf("%w: Export wrote nothing", ErrInput)
+		return 0, fmt.Errorf("%w: Export wrote nothing", ErrInput)
 	}
-	return err
+	return size, err
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -101,13 +102,14 @@ func TestBadFileLeavesRestStored(t *testing.T) {
 			if c.code == ErrInput && strings.Contains(opened(), "bad.db") {
 				t.Error("Run has opened the database, which ends the locks of the app")
 			}
-			if !reflect.DeepEqual(p.status(), before) {
-				t.Error("Status has advanced")
+			missing := p.status().MissingFiles
+			if !p.status().Last.After(before.Last) || !slices.Contains(missing, "bad.db") {
+				t.Errorf("the status is %+v", p.status())
 			}
 
 			next := unlockedPhone(t, drive, nil, key)
-			wantCode(t, next.Restore(t.Context(), RestoreOptions{}), ErrDamaged, "bad.db")
-			must(t, next.Restore(t.Context(), RestoreOptions{AcceptDamage: true}))
+			must(t, next.Restore(t.Context(), RestoreOptions{}))
+			wantMissing(t, next, missing...)
 			want := map[string]string{"photo": "beach", "second": "hill"}
 			if next.chat != "tuesday" || !maps.Equal(next.files(), want) {
 				t.Errorf("restored %q and %q", next.chat, next.files())
@@ -255,11 +257,11 @@ func TestSixtyDays(t *testing.T) {
 			}
 		}
 
-		if size := drive.size(); size > videoSize/10 {
+		if size := drive.size(); size > videoSize/5 {
 			t.Errorf("the drive still has %d bytes", size)
 		}
-		if kept := len(p.snapshots()); kept != 32 {
-			t.Errorf("%d backups are kept for 30 days", kept)
+		if kept := len(p.snapshots()); kept != 7 {
+			t.Errorf("%d backups are kept for a week", kept)
 		}
 		t.Logf("the drive has %d bytes in %d objects", drive.size(), len(drive.named("")))
 		time.Sleep(time.Hour)
@@ -267,7 +269,7 @@ func TestSixtyDays(t *testing.T) {
 	})
 }
 
-func TestDeletedFilesStayFor30Days(t *testing.T) {
+func TestDeletedFilesStayForAWeek(t *testing.T) {
 	need.Slow(t)
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
@@ -281,9 +283,9 @@ func TestDeletedFilesStayFor30Days(t *testing.T) {
 		time.Sleep(time.Hour)
 		lost := time.Now()
 		must(t, os.RemoveAll(filepath.Join(p.config.Files, "album")))
-		for today := range 33 {
+		for today := range 8 {
 			must(t, p.say("no photos"))
-			if today == 29 {
+			if today == 6 {
 				old, err := restoredBefore(t, drive, key, lost)
 				if err != nil || len(old.files()) != 21 {
 					t.Fatalf("restored %d files: %v", len(old.files()), err)
@@ -305,9 +307,9 @@ func TestUpkeepRepairsDamage(t *testing.T) {
 		spoil  func(*cloud, cloudObject)
 		days   int
 	}{
-		"damaged pack":     {backuptest.PackDir, (*cloud).damage, 26},
+		"damaged pack":     {backuptest.PackDir, (*cloud).damage, 31},
 		"lost pack":        {backuptest.PackDir, (*cloud).lose, 1},
-		"damaged index":    {backuptest.IndexDir, (*cloud).damage, 1},
+		"damaged index":    {backuptest.IndexDir, (*cloud).damage, 31},
 		"damaged snapshot": {backuptest.SnapshotDir, (*cloud).damage, 1},
 		"lost snapshot":    {backuptest.SnapshotDir, (*cloud).lose, 1},
 		"damaged profile":  {"key.json", (*cloud).damage, 1},
@@ -320,6 +322,10 @@ func TestUpkeepRepairsDamage(t *testing.T) {
 				p.addFile("video", randomText(100_000))
 				key := p.turnOn()
 				must(t, p.say("monday"))
+
+				// The first check is over, so only the next one, or a sign in the listing, reveals the damage.
+				time.Sleep(day)
+				must(t, p.say("tuesday"))
 				c.spoil(drive, drive.named(c.folder)[0])
 
 				// Only the loss of an older backup is reported, and only once.
@@ -394,26 +400,15 @@ func TestSecondLossIsReported(t *testing.T) {
 	})
 }
 
-// fullDrive has room for quota bytes.
-type fullDrive struct {
-	*cloud
-	quota int64
-}
-
-func (d fullDrive) Put(ctx context.Context, name string, data []byte) (string, error) {
-	if d.size()+int64(len(data)) > d.quota {
-		return "", ErrFull
-	}
-	return d.cloud.Put(ctx, name, data)
-}
-
 func TestFullDriveIsCleaned(t *testing.T) {
 	need.Slow(t)
 	withFakeClock(t, func(t *testing.T) {
-		p, _ := firstPhone(t, fullDrive{newCloud(), 1 << 20}, nil)
+		drive := newCloud()
+		p, _ := firstPhone(t, drive, nil)
 		for range 4 {
 			must(t, p.say(randomText(200_000)))
 		}
+		drive.leaveRoom(100_000)
 
 		large := randomText(400_000)
 		wantCode(t, p.say(large), ErrFull)

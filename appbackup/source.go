@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"math/rand/v2"
+	"path"
 	"slices"
 	"sync/atomic"
 
@@ -45,15 +45,11 @@ type area struct {
 	// sizes are unchanged.
 	inodeSalt uint64
 
-	database atomic.Pointer[string] // the name of a database in Files that was left out
-}
+	// defers reports whether to leave a new or changed file to a later snapshot. The path is relative to the area. It
+	// is nil for the export.
+	defers func(path string, e *tree.Entry) bool
 
-func newAppSource(run context.Context, export, files string, exportFailed func(error)) *appSource {
-	s := &appSource{run: run, export: &area{path: export, failed: exportFailed, inodeSalt: rand.Uint64()}}
-	if files != "" {
-		s.files = &area{path: files}
-	}
-	return s
+	database atomic.Pointer[string] // the name of a database in Files that was left out
 }
 
 func (s *appSource) Names() ([]string, error) {
@@ -78,7 +74,7 @@ func (s *appSource) open(name string) (areaDir, error) {
 	}
 
 	dir, err := osfs.Open(a.path)
-	return areaDir{a, dir}, a.stopOnExportError(err)
+	return areaDir{area: a, dir: dir}, a.stopOnExportError(err)
 }
 
 // Dir opens one of the snapshot's top-level folders, which stays open until the run ends; see [areaTop].
@@ -154,6 +150,7 @@ func (a *area) simplify(e *tree.Entry) {
 type areaDir struct {
 	*area
 	dir *osfs.Dir
+	rel string // path in the area; "" for its root
 }
 
 func (d areaDir) Close() error { return d.dir.Close() }
@@ -182,16 +179,23 @@ func (d areaDir) Dir(name string) (tree.SourceDir, error) {
 	if err != nil {
 		return nil, d.stopOnExportError(err)
 	}
-	return areaDir{d.area, sub}, nil
+	return areaDir{area: d.area, dir: sub, rel: path.Join(d.rel, name)}, nil
 }
 
-// File opens the named file, unless it is an SQLite database in [Config.Files] that is in use, or one of that
-// database's logs. Closing any descriptor of a file releases all of the process's locks on the file, so merely
-// reading the database could cause the app to corrupt it.
+var errDeferred = errors.New("it is left to a later snapshot")
+
+// File opens the named file, unless it is deferred. It also refuses an SQLite database in [Config.Files] that is in
+// use, and that database's logs. Closing any descriptor of a file releases all of the process's locks on the file, so
+// merely reading the database could cause the app to corrupt it.
 func (d areaDir) File(name string) (tree.SourceFile, error) {
 	if database, ok := d.liveDatabase(name); ok {
 		d.database.Store(&database)
 		return nil, fmt.Errorf("%s is a database in use", database)
+	}
+
+	var e tree.Entry
+	if !d.isExport() && d.dir.Stat(name, &e) == nil && d.defers(path.Join(d.rel, name), &e) {
+		return nil, errDeferred
 	}
 
 	file, err := d.dir.File(name)

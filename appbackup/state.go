@@ -2,6 +2,8 @@ package appbackup
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -27,10 +29,11 @@ const (
 
 // Files and folders in the subfolder of a device key.
 const (
-	stateFile = "state" // encrypted
-	vaultFile = "vault" // encrypted
-	exportDir = "export"
-	cacheDir  = "cache" // not in the system's cache folder, because pruning tracks its waiting time here
+	stateFile   = "state" // encrypted
+	vaultFile   = "vault" // encrypted
+	exportDir   = "export"
+	downloadDir = "download" // has the export that is being restored, in a folder named after its snapshot
+	cacheDir    = "cache"    // not in the system's cache folder, because pruning tracks its waiting time here
 )
 
 const stateVersion = 1
@@ -47,12 +50,17 @@ type state struct {
 	Claim   claim           `json:"claim,omitempty"`
 	Card    string          `json:"card,omitempty"` // as in the note; empty until this phone has asked the vault
 
+	Unclaimed    bool     `json:"unclaimed,omitempty"`     // Claim is not in the drive yet
+	Missing      []string `json:"missing,omitempty"`       // see [Status]
+	MissingCount int      `json:"missing_count,omitempty"` // see [Status]
+
 	Password PasswordStatus `json:"password,omitzero"`
 	Pending  position       `json:"pending,omitzero"` // the snapshot whose files are still to be restored
 
 	Noted        time.Time `json:"noted,omitzero"`         // the greatest order that this phone has put into a note
 	First        time.Time `json:"first,omitzero"`         // time of this phone's first complete snapshot
 	Maintained   time.Time `json:"maintained,omitzero"`    // when maintenance last finished
+	Checked      time.Time `json:"checked,omitzero"`       // when the last check finished; zero if there are signs of damage
 	VaultChecked time.Time `json:"vault_checked,omitzero"` // when the password was last found to work
 	CheckFrom    uint32    `json:"check_from,omitzero"`    // where the next check starts reading
 
@@ -139,7 +147,7 @@ func (b *Backup) do(ctx context.Context, wanted State, work func(*call, context.
 		ctx, stop := context.WithCancelCause(ctx)
 		defer stop(nil)
 		c := &call{Backup: b, state: s, stop: stop}
-		c.backend = newDriveBackend(b.config.Drive, filepath.Join(b.config.StateDir, recentFile), stop)
+		c.backend = b.newBackend(stop)
 		if s.Key != nil {
 			c.key, err = seal.KeyFromBytes(s.Key)
 			if err != nil {
@@ -153,6 +161,19 @@ func (b *Backup) do(ctx context.Context, wanted State, work func(*call, context.
 		}
 		return err
 	})
+}
+
+// newBackend returns the backend for this user's part of the drive. failed is as in [driveBackend].
+func (b *Backup) newBackend(failed func(error)) *driveBackend {
+	if b.config.User == "" {
+		return newDriveBackend(b.config.Drive, filepath.Join(b.config.StateDir, recentFile), failed)
+	}
+
+	hash := sha256.Sum256([]byte(b.config.User))
+	user := hex.EncodeToString(hash[:16])
+	backend := newDriveBackend(b.config.Drive, filepath.Join(b.config.StateDir, user+"-"+recentFile), failed)
+	backend.folder = "users/" + user + "/"
+	return backend
 }
 
 func (c *call) save() error {
@@ -218,6 +239,7 @@ func (c *call) keys() *seal.Keys { return c.key.Keys(c.Profile.Repository) }
 
 // openRepo sets c.repo without contacting the drive.
 func (c *call) openRepo() (err error) {
+	c.backend.reserve = keyring.Folder(c.Profile.Repository) + reserveFolder
 	c.repo, err = backup.Open(backup.Config{
 		Backend:  keyring.Repository(c.backend, c.Profile.Repository),
 		Keys:     c.keys(),

@@ -1,9 +1,13 @@
 package appbackup
 
 import (
+	"context"
 	"errors"
 	"maps"
+	"slices"
 	"strings"
+
+	"coffer/backup/snapshot"
 )
 
 // record is all that the oracles know. It comes from the story, and from the results of calls.
@@ -19,9 +23,12 @@ type record struct {
 
 	methods
 
+	deleted []string // names of the files that the user has deleted
+
+	filled     bool // other apps have filled the drive
 	lacking    bool // a backup has reported that it lacks pending files
 	rolledBack bool // the drive has returned to an older state
-	lateTerm   bool // a term has begun while the drive listed late
+	lateTerm   bool // a term has begun while the drive listed late, or accepted no claim
 	wrongTerm  bool // a term has begun with the wrong account
 }
 
@@ -29,6 +36,7 @@ type record struct {
 type export struct {
 	term, number int
 	files        map[string]string
+	complete     bool // Run has reported that it has stored all files
 }
 
 // unordered reports whether a phone may have taken over without a way to know of the last owner.
@@ -67,7 +75,7 @@ func expectCause(call string, err error, causes map[Code]bool) {
 }
 
 func (w *storyWorld) judgeUnlock(p *storyPhone, err error) {
-	wrongDrive := p.config.Drive != w.drive
+	wrongDrive := p.drive != w.drive
 	expectCause("Unlock", err, map[Code]bool{ErrNoBackup: wrongDrive})
 	if err == nil && wrongDrive {
 		complain("Unlock succeeds with the wrong drive", "")
@@ -75,7 +83,7 @@ func (w *storyWorld) judgeUnlock(p *storyPhone, err error) {
 }
 
 func (w *storyWorld) judgeRun(p *storyPhone, made *export, got outcome) {
-	wrongDrive := p.config.Drive != w.drive
+	wrongDrive := p.drive != w.drive
 	wrongAccount := p.config.Account != w.account
 	deleted := p.term < w.firstTerm
 
@@ -88,13 +96,18 @@ func (w *storyWorld) judgeRun(p *storyPhone, made *export, got outcome) {
 		ErrNoBackup: wrongDrive || deleted || w.rolledBack,
 		ErrMoved:    p.term < w.terms || wrongAccount || w.unordered(),
 		ErrDamaged:  w.rolledBack || p.pending != nil && (got.late || w.lacking),
+		ErrFull:     w.filled,
 		ErrNoTries:  w.wrongTries >= MaxTries,
 		ErrFailed:   missesPassword,
 	})
 	w.lacking = w.lacking || p.pending != nil && (got.late || w.rolledBack) && got.err != nil
-	if codeOfResult(got.err) == ErrNoTries || missesPassword {
+	made.complete = got.err == nil
+	if code := codeOfResult(got.err); got.stored && (code == ErrNoTries || code == ErrFull || missesPassword) {
 		// The backup is stored.
 		got.err = nil
+	}
+	if codeOfResult(got.err) == ErrFull && w.saved != nil && w.saved.term == w.terms && p.term == w.terms {
+		w.judgeKept(p)
 	}
 	if got.err != nil {
 		return
@@ -121,14 +134,63 @@ func (w *storyWorld) judgeRun(p *storyPhone, made *export, got outcome) {
 func (w *storyWorld) judgeStored(p *storyPhone, made *export) {
 	probe := unlockedPhone(w.t, w.drive.copy(), nil, w.key)
 	err := probe.Restore(w.t.Context(), RestoreOptions{})
-	if err != nil || probe.chat != p.chat || !maps.Equal(probe.files(), made.files) {
-		complain("a reported backup is not stored", "got %q, want %q: %v", probe.chat, p.chat, err)
+	want := maps.Clone(made.files)
+	if !made.complete {
+		want = without(want, p.status().MissingFiles)
 	}
+	if err != nil || probe.chat != p.chat || !maps.Equal(probe.files(), want) {
+		complain("a reported backup is not stored", "got %.12q, want %.12q: %v", probe.chat, p.chat, err)
+	}
+}
+
+// judgeKept demands that making room has cost neither the last reported export, nor a file that the user still has.
+func (w *storyWorld) judgeKept(p *storyPhone) {
+	if w.rolledBack || w.lacking || w.unordered() {
+		return
+	}
+
+	probe := unlockedPhone(w.t, w.drive.copy(), nil, w.key)
+	err := probe.Restore(w.t.Context(), RestoreOptions{})
+	if err != nil || w.older(w.exports[probe.chat], w.saved) {
+		complain("a full drive loses the last export", "got %.12q: %v", probe.chat, err)
+	}
+	w.judgeRestored(&storyPhone{phone: probe, term: p.term}, RestoreOptions{}, nil, outcome{})
+}
+
+func without(files map[string]string, names []string) map[string]string {
+	files = maps.Clone(files)
+	maps.DeleteFunc(files, func(name, _ string) bool { return slices.Contains(names, name) })
+	return files
+}
+
+// restorable returns the files of an export that the restored backup must have. It may lack those that Status lists,
+// unless Run has reported them as stored. After the drive was full, it may also lack those that the user has deleted.
+func (w *storyWorld) restorable(p *storyPhone, restored *export, got outcome) map[string]string {
+	missing := p.status().MissingFiles
+	if restored.complete && len(missing) > 0 && !got.late && !w.rolledBack {
+		complain("a complete backup lacks files", "%q", missing)
+	}
+	if !w.filled {
+		return without(restored.files, missing)
+	}
+
+	purged := slices.Clone(w.deleted)
+	must(w.t, p.do(w.t.Context(), On, func(c *call, ctx context.Context) error {
+		must(w.t, c.openRepo())
+		all, err := c.phoneSnapshots(ctx)
+		must(w.t, err)
+		all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return !s.Time.Equal(c.Last) })
+		_ = c.walkFiles(ctx, all[len(all)-1], func(path string, _ snapshot.Entry) {
+			purged = slices.DeleteFunc(purged, func(name string) bool { return name == path })
+		})
+		return nil
+	}))
+	return without(restored.files, slices.Concat(missing, purged))
 }
 
 // judgeRestore gets the files that the phone had before.
 func (w *storyWorld) judgeRestore(p *storyPhone, o RestoreOptions, before map[string]string, got outcome) {
-	wrongDrive := p.config.Drive != w.drive
+	wrongDrive := p.drive != w.drive
 	wrongAccount := p.config.Account != w.account
 	deleted := p.term < w.firstTerm
 	dishonest := w.rolledBack || got.late
@@ -141,7 +203,7 @@ func (w *storyWorld) judgeRestore(p *storyPhone, o RestoreOptions, before map[st
 		ErrDamaged:  got.late || !o.AcceptDamage && (w.rolledBack || w.lacking) || wrongDrive || deleted,
 	})
 	if got.err == nil {
-		w.judgeRestored(p, o, before)
+		w.judgeRestored(p, o, before, got)
 		restored := w.exports[p.chat]
 		if !o.AcceptDamage && !wrongAccount && w.older(restored, w.noted) {
 			complain("Restore is silent about a backup that the account knows", "got %q", p.chat)
@@ -153,7 +215,7 @@ func (w *storyWorld) judgeRestore(p *storyPhone, o RestoreOptions, before map[st
 
 	if !deleted && (got.err == nil || got.interrupted) {
 		w.terms++
-		w.lateTerm = w.lateTerm || got.late
+		w.lateTerm = w.lateTerm || got.late || p.status().TakeoverPending
 		w.wrongTerm = w.wrongTerm || wrongAccount
 	}
 	if got.err == nil {
@@ -162,27 +224,28 @@ func (w *storyWorld) judgeRestore(p *storyPhone, o RestoreOptions, before map[st
 	}
 }
 
-func (w *storyWorld) judgeRestored(p *storyPhone, o RestoreOptions, before map[string]string) {
+func (w *storyWorld) judgeRestored(p *storyPhone, o RestoreOptions, before map[string]string, got outcome) {
 	restored := w.exports[p.chat]
 	if restored == nil || p.term < w.firstTerm {
 		complain("Restore invents a backup", "got %q", p.chat)
 	}
 
+	files := w.restorable(p, restored, got)
 	if o.FilesLater {
-		p.pending = restored.files
+		p.pending = files
 		if !p.status().FilesPending || !maps.Equal(p.files(), before) {
 			complain("Restore does not postpone the files", "%+v", p.status())
 		}
 		return
 	}
-	judgeFiles(p, withPending(before, restored.files), before, o.AcceptDamage)
+	judgeFiles(p, withPending(before, files), before, o.AcceptDamage)
 }
 
 func (w *storyWorld) judgeFetch(p *storyPhone, accept bool, before map[string]string, got outcome) {
 	expectCause("RestoreFiles", got.err, map[Code]bool{
 		ErrCanceled: got.interrupted,
 		ErrOffline:  got.interrupted,
-		ErrNoBackup: p.config.Drive != w.drive || p.term < w.firstTerm || w.rolledBack,
+		ErrNoBackup: p.drive != w.drive || p.term < w.firstTerm || w.rolledBack,
 		ErrMoved:    p.term < w.terms || w.unordered(),
 		ErrDamaged:  !accept && (got.late || w.rolledBack || w.lacking),
 	})

@@ -22,6 +22,11 @@ var (
 // TestPhoneStories tells random stories of two phones. docs/design/testing.md explains them.
 func TestPhoneStories(t *testing.T) {
 	server := newAppServer(t, 3)
+
+	// A checkpoint waits for uploads while it holds a mutex, which would stop the fake clock.
+	defer func(every time.Duration) { checkpointEvery = every }(checkpointEvery)
+	checkpointEvery = day
+
 	if *oneStory != "" {
 		if found := tell(t, server, strings.Split(*oneStory, ", "), true); found != nil {
 			t.Errorf("%s: %s", found.kind, found.text)
@@ -51,6 +56,9 @@ func randomStory(seed uint64) (steps []string) {
 		weighted = append(weighted, slices.Repeat([]string{v.name}, v.weight)...)
 	}
 
+	if seed%2 == 0 {
+		steps = append(steps, "google 0")
+	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	for range 5 + random.IntN(20) {
 		steps = append(steps, fmt.Sprint(weighted[random.IntN(len(weighted))], " ", random.IntN(10)))

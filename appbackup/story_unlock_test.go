@@ -45,7 +45,7 @@ func (w *storyWorld) switchServer(variant int) {
 // notice a wrong drive or account, and wait until the drive is quiet.
 func (w *storyWorld) owningPhone() *storyPhone {
 	for _, p := range w.phones {
-		signedIn := p.config.Drive == w.drive && p.config.Account == w.account
+		signedIn := p.drive == w.drive && p.config.Account == w.account
 		if signedIn && p.status().State == On && p.term == w.terms && !w.rolledBack && !w.wrongTerm {
 			w.heal()
 			return p
@@ -133,7 +133,7 @@ func (w *storyWorld) guess(variant int) {
 // unlockWithoutKey uses the password for the variants 2, 3, 6 and 7, and a passkey for 4, 5, 8 and 9, if the backup has
 // one. It reports whether that has worked. Otherwise, the user falls back on the key.
 func (w *storyWorld) unlockWithoutKey(p *storyPhone, variant int) bool {
-	wrongDrive := p.config.Drive != w.drive
+	wrongDrive := p.drive != w.drive
 	causes := map[Code]bool{ErrNoBackup: wrongDrive}
 	var err error
 	switch method := variant / 2; {

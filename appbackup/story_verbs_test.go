@@ -39,6 +39,11 @@ var verbs = []verb{
 	{"passkey", 3, (*storyWorld).changePasskey},
 	{"guess", 2, (*storyWorld).guess},
 	{"server", 1, (*storyWorld).switchServer},
+	{"fill", 3, (*storyWorld).fill},
+	{"video", 2, (*storyWorld).video},
+	{"tidy", 2, (*storyWorld).tidy},
+	{"tasks", 2, (*storyWorld).shortTasks},
+	{"google", 0, (*storyWorld).useGoogle}, // every other random story starts with it
 }
 
 // storyWorld has one user with two phones. Each story begins with a backup of phone 0.
@@ -53,14 +58,17 @@ type storyWorld struct {
 	phones                [2]*storyPhone
 	key                   string
 	filesLater            bool // for all later restores
+	google                bool // phones reach the drives through the adapter for Google Drive
 
-	states []*cloud     // of the drive, before each call of this backup
-	next   interruption // of the next Run or Restore
+	states      []*cloud     // of the drive, before each call of this backup
+	next        interruption // of the next Run or Restore
+	interrupted bool         // the last call has reached its interruption
 }
 
 type storyPhone struct {
 	*phone
-	term int // see record.terms; 0 before the phone is on
+	drive *cloud // to which the phone is signed in
+	term  int    // see record.terms; 0 before the phone is on
 
 	pending map[string]string // the files of the restored backup, until RestoreFiles has succeeded
 }
@@ -93,6 +101,97 @@ func (w *storyWorld) log(format string, args ...any) {
 
 func (w *storyWorld) lose(variant int) {
 	w.phones[variant%2] = &storyPhone{phone: newPhone(w.t, w.drive, w.account)}
+	w.connect(w.phones[variant%2], w.drive)
+}
+
+func (w *storyWorld) connect(p *storyPhone, drive *cloud) {
+	p.drive = drive
+	if !w.google {
+		p.switchTo(drive)
+		return
+	}
+
+	g := newGoogle(drive)
+	g.pageSize = 20
+	g.cutAfter = 3 << 20
+	p.switchTo(g.drive())
+}
+
+func (w *storyWorld) useGoogle(int) {
+	w.google = true
+	for _, p := range w.phones {
+		w.connect(p, p.drive)
+	}
+}
+
+// fill lets other apps fill the drive. The last variants make room again.
+func (w *storyWorld) fill(variant int) {
+	rooms := []int64{0, 0, 0, 3000, 20_000, 1 << 20, 1 << 20, 5 << 20, 1 << 40, 1 << 40}
+	w.drive.leaveRoom(rooms[variant])
+	w.filled = w.filled || variant < 8
+}
+
+// video adds a file that is too large for the first round of a backup, and makes a backup.
+func (w *storyWorld) video(variant int) {
+	if p := w.phones[variant%2]; p.status().State == On {
+		p.addFile(fmt.Sprintf("videos/%d.mp4", len(w.exports)), randomText(firstRoundBytes+1))
+		w.chat(6 + variant%2)
+	}
+}
+
+// tidy deletes all videos, and tries to back up to a full drive for three nights. Unless another phone's backups need
+// the videos, their space must then be free.
+func (w *storyWorld) tidy(variant int) {
+	p := w.phones[variant%2]
+	if p.status().State != On {
+		return
+	}
+	for name := range p.files() {
+		if strings.HasPrefix(name, "videos/") {
+			w.deleteFile(p, name)
+		}
+	}
+
+	full := true
+	hadReserve := w.reserved() > 0
+	for range 3 {
+		time.Sleep(day)
+		w.fill(0)
+		full = codeOfResult(w.backUp(p, randomText(300_000))) == ErrFull && full
+	}
+
+	const withoutVideos = 2 << 20
+	onlyPhone := p.term == w.firstTerm && p.term == w.terms && !w.rolledBack
+	if size := w.drive.size() - w.reserved(); full && onlyPhone && hadReserve && size > withoutVideos {
+		complain("deleting frees nothing", "the backup still has %d bytes", size)
+	}
+}
+
+func (w *storyWorld) reserved() (bytes int64) {
+	for _, o := range w.drive.named(reserveFolder) {
+		bytes += o.Size
+	}
+	return bytes
+}
+
+// shortTasks continues a phone's restore, download or backup in background tasks, which the system kills after more
+// and more requests.
+func (w *storyWorld) shortTasks(variant int) {
+	step := w.restore
+	if status := w.phones[variant%2].status(); status.FilesPending {
+		step = w.fetch
+	} else if status.State == On {
+		step = w.chat
+	}
+
+	for requests := 6 + variant; ; requests += requests / 2 {
+		w.interrupted = false
+		w.next = interruption{at: requests, kill: true}
+		step(variant % 2)
+		if !w.interrupted {
+			return
+		}
+	}
 }
 
 // begin deletes the backup, and turns a new one on. The user does this with care, while the drive is quiet.
@@ -119,6 +218,7 @@ func (w *storyWorld) begin(variant int) {
 func (w *storyWorld) heal() {
 	w.next = interruption{}
 	w.drive.late = nil
+	w.fill(9)
 	time.Sleep(time.Hour)
 }
 
@@ -158,12 +258,11 @@ func (w *storyWorld) switchAccount(variant int) {
 
 func (w *storyWorld) switchDrive(variant int) {
 	p := w.phones[variant%2]
-	if p.config.Drive == w.drive {
-		p.config.Drive = w.wrongDrive
+	if p.drive == w.drive {
+		w.connect(p, w.wrongDrive)
 	} else {
-		p.config.Drive = w.drive
+		w.connect(p, w.drive)
 	}
-	p.restart()
 }
 
 // chat writes a message, adds or deletes a photo, and makes a backup.
@@ -173,17 +272,30 @@ func (w *storyWorld) chat(variant int) {
 		return
 	}
 
-	p.chat = fmt.Sprint("message ", len(w.exports))
 	if names := slices.Sorted(maps.Keys(p.files())); variant >= 8 && len(names) > 0 {
-		must(w.t, os.Remove(filepath.Join(p.config.Files, names[0])))
+		w.deleteFile(p, names[0])
 	} else if variant < 6 {
 		name := fmt.Sprintf("album %d/%d.jpg", variant/2, len(w.exports))
 		p.addFile(name, strings.Repeat(name, 100))
 	}
+	_ = w.backUp(p, "")
+}
 
+func (w *storyWorld) deleteFile(p *storyPhone, name string) {
+	must(w.t, os.Remove(filepath.Join(p.config.Files, name)))
+	w.deleted = append(w.deleted, name)
+}
+
+// backUp writes a message that ends with the given text, and makes a backup.
+func (w *storyWorld) backUp(p *storyPhone, text string) error {
+	p.chat = fmt.Sprint("message ", len(w.exports), text)
 	made := &export{term: p.term, number: len(w.exports), files: withPending(p.files(), p.pending)}
 	w.exports[p.chat] = made
-	w.judgeRun(p, made, w.call(p, "Run", p.Run))
+	before := p.status().Last
+	got := w.call(p, "Run", p.Run)
+	got.stored = p.status().Last.After(before)
+	w.judgeRun(p, made, got)
+	return got.err
 }
 
 // restore unlocks the backup, and restores it. Variants from 6 accept damage when the app reports it.
@@ -250,6 +362,7 @@ func withPending(files, pending map[string]string) map[string]string {
 type outcome struct {
 	err         error
 	interrupted bool
+	stored      bool // Status shows a new backup
 	late        bool // the listing lacked a change when the call began
 }
 
@@ -284,8 +397,9 @@ func (w *storyWorld) call(p *storyPhone, name string, method func(context.Contex
 		must(w.t, os.Rename(frozen, p.config.StateDir))
 		p.restart()
 	}
+	w.interrupted = got.interrupted
 	p.dateCache()
-	w.log("  %s with %q: %v", name, p.chat, got.err)
+	w.log("  %s with %.12q: %v", name, p.chat, got.err)
 	w.judgeOthers()
 	return got
 }

@@ -1,13 +1,18 @@
 package appbackup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
 	"time"
 
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
+	"coffer/upstream"
 )
 
 const (
@@ -15,34 +20,108 @@ const (
 	// though the operating system varies the time.
 	maintenanceInterval = 20 * time.Hour
 
-	// checkWidth selects 1/26 of the packs.
-	checkWidth = maintenance.WholeWidth/26 + 1
+	// A check downloads all metadata and about checkedBytes of data. It is rare, because a drive's quota of requests
+	// applies to the whole app, and because each prune already notices missing and truncated objects in the listing.
+	checkInterval = 30 * 24 * time.Hour
+	checkedBytes  = 32 << 20
+
+	defaultKeep = 7 * 24 * time.Hour
 
 	// previousPhoneRetention is how long previous phones' snapshots are kept after this phone's first snapshot.
 	previousPhoneRetention = 30 * 24 * time.Hour
 )
 
-var keep = snapshot.Keep{Hourly: 30}
-
-var errOlderLost = fmt.Errorf("%w: the new backup is stored, but the drive has lost older backups, or parts of them",
-	ErrDamaged)
+var errOlderLost = fmt.Errorf("%w: the drive has lost older backups, or parts of them", ErrDamaged)
 
 // isDue reports whether maintenance should run again, given the time of its last run. A time far in the future
 // indicates a wrong clock and also counts as due.
 func isDue(last time.Time) bool { return time.Since(last).Abs() >= maintenanceInterval }
 
-// maintain checks and repairs the repository and applies the retention policy.
-func (c *call) maintain(ctx context.Context) error {
+// maintain applies the retention policy, and checks the repository if that is due or if there are signs of damage. If
+// the drive is full, it frees as much space as it may, and maintenance remains due.
+func (c *call) maintain(ctx context.Context, full bool) error {
 	// Check ownership again, since the backup may have taken hours.
 	if err := c.checkOwner(ctx); err != nil {
+		return err
+	}
+
+	// The prune goes first, because a repair needs room, and because the operating system may end every run before a
+	// check finishes.
+	err := c.forgetAndPrune(ctx, full)
+	damaged := isDamage(err)
+	if err != nil && !damaged {
 		return err
 	}
 	if err := c.syncKeyFiles(ctx); err != nil {
 		return err
 	}
+	if damaged || time.Since(c.Checked).Abs() >= checkInterval {
+		if err := c.checkNextPart(ctx); err != nil {
+			return err
+		}
+	}
+	if damaged {
+		if err := c.forgetAndPrune(ctx, full); err != nil {
+			return err
+		}
+	}
 
-	// Each run verifies the next slice of the packs, covering all data in 26 runs.
-	part := maintenance.Part{From: c.CheckFrom, Width: checkWidth}
+	if !full {
+		c.Maintained = time.Now()
+	}
+	return c.save()
+}
+
+// forgetAndPrune marks expired snapshots as deleted, and frees the space of those that were marked two nights ago. It
+// returns an error for which [isDamage] is true if it finds damage, and makes no change if snapshots have been lost.
+func (c *call) forgetAndPrune(ctx context.Context, full bool) error {
+	if _, err := c.repo.Snapshots(ctx); err != nil {
+		return err
+	}
+	if deleted, _ := c.repo.Deleted(); len(deleted) > 0 {
+		return snapshot.ErrRollback
+	}
+
+	// Even without room for a tombstone, the prune can delete what earlier ones have marked.
+	forgetErr := c.forget(ctx, full)
+	if forgetErr != nil && !errors.Is(forgetErr, upstream.ErrFull) {
+		return forgetErr
+	}
+
+	// A prune returns ErrFull if it has no room to compact packs, which can wait.
+	pruned, err := c.repo.Prune(ctx, maintenance.PruneOptions{})
+	switch {
+	case err != nil && !errors.Is(err, upstream.ErrFull):
+		return err
+	case len(pruned.Problems) > 0:
+		c.Checked = time.Time{}
+	}
+
+	// Keep some of the freed space for the next tombstones, because other apps may take it before an export fits.
+	if err := c.backend.fillReserve(ctx, []int64{firstPieceBytes}); !errors.Is(err, upstream.ErrFull) {
+		return cmp.Or(err, forgetErr)
+	}
+	return forgetErr
+}
+
+// checkNextPart checks the repository, and records that it has.
+func (c *call) checkNextPart(ctx context.Context) error {
+	// Each check verifies the next slice of the packs. A width of zero selects all of them.
+	part := maintenance.Part{From: c.CheckFrom}
+	if used := c.repo.Store.Used(); used > checkedBytes {
+		part.Width = uint32(maintenance.WholeWidth * checkedBytes / used)
+	}
+	if err := c.check(ctx, part); err != nil {
+		return err
+	}
+
+	c.Checked = time.Now()
+	c.CheckFrom = part.End()
+	return c.save()
+}
+
+// check verifies the metadata and the given part of the data, and repairs what it can.
+func (c *call) check(ctx context.Context, part maintenance.Part) error {
 	report, err := c.repo.Check(ctx, maintenance.CheckOptions{ReadData: true, Part: part})
 	if err != nil {
 		return err
@@ -66,14 +145,7 @@ func (c *call) maintain(ctx context.Context) error {
 		_, listErr := c.repo.Snapshots(ctx)
 		return errors.Join(errOlderLost, err, listErr)
 	}
-
-	if err := c.forgetAndPrune(ctx); err != nil {
-		return err
-	}
-
-	c.Maintained = time.Now()
-	c.CheckFrom = part.End()
-	return c.save()
+	return nil
 }
 
 // repair replaces damaged data from redundant copies and from what is still on the phone. gaveUp reports whether
@@ -104,13 +176,20 @@ func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, 
 	return second.Chunks > 0, errors.Join(c.updateNote(ctx, positionOf(s)), lacking)
 }
 
-// forgetAndPrune marks expired snapshots as deleted, including those from the user's previous phones. It then frees the
-// space of snapshots that were marked some days ago.
-func (c *call) forgetAndPrune(ctx context.Context) error {
-	rules := snapshot.ForgetOptions{Keep: keep, Host: string(c.Claim), Source: source}
-	forgotten, err := c.repo.Forget(ctx, rules)
+// forget marks the expired snapshots as deleted, including those from the user's previous phones. If the drive is
+// full, it keeps only this phone's newest snapshot, and removes the files that the app has deleted from that one.
+func (c *call) forget(ctx context.Context, full bool) error {
+	all, err := c.phoneSnapshots(ctx)
 	if err != nil {
-		return fmt.Errorf("forgetting old backups: %w", err)
+		return err
+	}
+	own := slices.DeleteFunc(slices.Clone(all), func(s *snapshot.Snapshot) bool {
+		return s.Incomplete || claimOf(s) != c.Claim
+	})
+
+	mayExpire, err := c.mayExpire(ctx, all, own)
+	if err != nil {
+		return err
 	}
 
 	// Expiry uses the phone's clock, which may have jumped, so also require this phone's claim to be old enough by
@@ -119,38 +198,134 @@ func (c *call) forgetAndPrune(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ids := c.expiredOfEarlierPhones(forgotten.Kept)
-	if len(ids) > 0 && claimAge >= previousPhoneRetention {
-		if _, err := c.repo.Forget(ctx, snapshot.ForgetOptions{IDs: ids}); err != nil {
-			return fmt.Errorf("forgetting the backups of earlier phones: %w", err)
+	var ids []string
+	if mayExpire {
+		ids = c.expired(own, full)
+	}
+	if mayExpire && claimAge >= previousPhoneRetention {
+		ids = append(ids, c.expiredOfEarlierPhones(all)...)
+	}
+	for _, s := range all {
+		if full && c.isOwnCheckpoint(s) {
+			ids = append(ids, s.ID)
 		}
 	}
 
-	_, err = c.repo.Prune(ctx, maintenance.PruneOptions{})
-	return err
+	if len(ids) > 0 {
+		if _, err := c.repo.Forget(ctx, snapshot.ForgetOptions{IDs: ids}); err != nil {
+			return fmt.Errorf("forgetting old backups: %w", err)
+		}
+	}
+	if full && mayExpire {
+		return c.purgeDeletedFiles(ctx, own[len(own)-1])
+	}
+	return nil
+}
+
+// mayExpire reports whether the last of own, this phone's complete snapshots, has all its data and can therefore replace
+// the others. It returns an error if a newer version of the app has written a directory in any of all.
+func (c *call) mayExpire(ctx context.Context, all, own []*snapshot.Snapshot) (bool, error) {
+	if len(own) == 0 {
+		return false, nil
+	}
+
+	// A backup to a cloud drive does not notice lost packs.
+	if err := c.repo.FindLostPacks(ctx); err != nil {
+		return false, err
+	}
+	if _, err := c.repo.Lacking(ctx, c.repo.Store.NodeData, all...); err != nil && !isDamage(err) {
+		return false, err
+	}
+
+	lacking, err := c.repo.Lacking(ctx, c.repo.Store.NodeData, own[len(own)-1])
+	if isDamage(err) {
+		return false, nil
+	}
+	return err == nil && len(lacking) == 0, err
+}
+
+// expired returns the IDs of the snapshots that are older than [Config.Keep], or are not the last of their hour. If the
+// drive is full, it returns all but the newest. The input must be sorted oldest first, and must not be empty.
+func (c *call) expired(own []*snapshot.Snapshot, full bool) (ids []string) {
+	var keep snapshot.Keep
+	if !full {
+		keep.Within = cmp.Or(c.config.Keep, defaultKeep)
+	}
+
+	tooOld := keep.Expired(own, nil)
+	lastOfHour := snapshot.Hourly(own, len(own))
+	for _, s := range own {
+		if !lastOfHour[s] || slices.Contains(tooOld, s) {
+			ids = append(ids, s.ID)
+		}
+	}
+	return ids
+}
+
+// purgeDeletedFiles removes the files that the app no longer has from the snapshot s. If the next export does not
+// fit, this is the only way to free their space.
+func (c *call) purgeDeletedFiles(ctx context.Context, s *snapshot.Snapshot) error {
+	if c.config.Files == "" || c.filesPending() {
+		return nil
+	}
+	paths, stamps, err := c.localFiles()
+	if err != nil {
+		return err
+	}
+
+	// A file that looks like one on the phone may have been renamed.
+	deleted := make(map[string]bool)
+	err = c.walkFiles(ctx, s, func(path string, e snapshot.Entry) {
+		if !e.Missing && !paths[path] && !stamps[stampOf(e.Size, e.ModTime)] {
+			deleted[filesPrefix+path] = true
+		}
+	})
+	if err != nil || len(deleted) == 0 {
+		return err
+	}
+
+	if err := c.backend.releaseReserve(ctx); err != nil {
+		return err
+	}
+	return c.repo.PurgeFiles(ctx, s, deleted)
+}
+
+// localFiles describes everything in [Config.Files]. Paths are relative to that folder, with slashes.
+func (c *call) localFiles() (paths map[string]bool, stamps map[fileStamp]bool, err error) {
+	root, err := filepath.EvalSymlinks(c.config.Files)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	paths = make(map[string]bool)
+	stamps = make(map[fileStamp]bool)
+	err = filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+		if err != nil {
+			return err
+		}
+		rel, err := filepath.Rel(root, path)
+		paths[filepath.ToSlash(rel)] = true
+		stamps[stampOf(info.Size(), info.ModTime())] = true
+		return err
+	})
+	if err != nil {
+		return nil, nil, fmt.Errorf("looking for deleted files: %w", err)
+	}
+	return paths, stamps, nil
 }
 
 // expiredOfEarlierPhones returns the IDs of the given snapshots that were made by the user's previous phones. It
-// returns nil until those snapshots are safe to delete, which requires that:
-//   - previousPhoneRetention has passed since this phone's first snapshot,
-//   - the list includes a complete snapshot from this phone, and
-//   - no files are still waiting to be restored.
+// returns nil until previousPhoneRetention has passed since this phone's first snapshot, and while files are still
+// waiting to be restored.
 func (c *call) expiredOfEarlierPhones(all []*snapshot.Snapshot) (ids []string) {
 	if c.filesPending() || c.First.IsZero() || time.Since(c.First) < previousPhoneRetention {
 		return nil
 	}
 
-	replaced := false
 	for _, s := range all {
-		switch maker := claimOf(s); {
-		case maker == c.Claim:
-			replaced = replaced || !s.Incomplete
-		case maker != "" && maker < c.Claim:
+		if claimOf(s) < c.Claim {
 			ids = append(ids, s.ID)
 		}
-	}
-	if !replaced {
-		return nil
 	}
 	return ids
 }

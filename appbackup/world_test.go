@@ -27,6 +27,7 @@ type cloud struct {
 	objects  map[string]cloudObject // by ID
 	requests int
 	uploaded int
+	quota    int64 // in bytes; 0: none
 
 	// late returns how long the drive takes to list a change of an object. It may be nil.
 	late func(name string) time.Duration
@@ -86,6 +87,9 @@ func (c *cloud) shownAt(name string) time.Time {
 func (c *cloud) Put(ctx context.Context, name string, data []byte) (string, error) {
 	id := rand.Text()
 	return id, c.request(ctx, func() error {
+		if c.quota > 0 && c.used()+int64(len(data)) > c.quota {
+			return ErrFull
+		}
 		stored := Object{ID: id, Name: name, Size: int64(len(data)), Time: time.Now()}
 		c.objects[id] = cloudObject{Object: stored, data: bytes.Clone(data), listed: c.shownAt(name)}
 		c.uploaded += len(data)
@@ -160,11 +164,39 @@ func (c *cloud) named(part string) (all []cloudObject) {
 	return all
 }
 
-func (c *cloud) size() (total int64) {
-	for _, o := range c.named("") {
-		total += o.Size
+func (c *cloud) size() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.used()
+}
+
+// used is like size, but the caller holds c.mu.
+func (c *cloud) used() (total int64) {
+	for _, o := range c.objects {
+		if o.unlisted.IsZero() {
+			total += o.Size
+		}
 	}
 	return total
+}
+
+func (c *cloud) sizeOf(id string) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.objects[id].Size
+}
+
+// leaveRoom sets the quota so that the given number of bytes are free.
+func (c *cloud) leaveRoom(bytes int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.quota = c.used() + bytes
+}
+
+func (c *cloud) limit() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.quota
 }
 
 // damage changes a byte in the middle of an object.
@@ -285,7 +317,7 @@ func (p *phone) say(chat string) error {
 func (p *phone) dateCache() {
 	now := time.Now()
 	_ = filepath.Walk(p.path(cacheDir), func(path string, info fs.FileInfo, err error) error {
-		if err == nil && info.ModTime().After(now) {
+		if err == nil && info.ModTime().Sub(now).Abs() > 10*365*day {
 			must(p.t, os.Chtimes(path, now, now))
 		}
 		return nil
@@ -312,6 +344,13 @@ func readTree(t testing.TB, dir string) map[string]string {
 		return err
 	}))
 	return files
+}
+
+func wantMissing(t *testing.T, p *phone, names ...string) {
+	t.Helper()
+	if status := p.status(); !slices.Equal(status.MissingFiles, names) || status.MissingCount != len(names) {
+		t.Fatalf("%d files are missing: %q; want %q", status.MissingCount, status.MissingFiles, names)
+	}
 }
 
 // turnOn returns the key.

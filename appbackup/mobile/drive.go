@@ -63,7 +63,7 @@ func adaptDrive(app Drive) appbackup.Drive {
 	switch app := app.(type) {
 	case nil:
 		return nil
-	case *bucket:
+	case *builtIn:
 		// Bypass the adapter so that cancellation also aborts the requests.
 		return app.drive
 	default:
@@ -103,26 +103,47 @@ func BucketWithToken(url, accessKey, secretKey, sessionToken string) (Drive, err
 	if err != nil {
 		return nil, err
 	}
-	return &bucket{drive}, nil
+	return &builtIn{drive}, nil
 }
 
-// bucket adapts an [appbackup.Drive] to [Drive]. Its methods are called only if the app wraps it in a drive of its
+// GoogleScope is the OAuth scope that GoogleDrive needs.
+const GoogleScope = appbackup.GoogleScope
+
+// TokenSource supplies OAuth access tokens for GoogleScope.
+type TokenSource interface {
+	// Token returns an access token. rejected is "" at first, and later the token that Google has refused, which the
+	// app must remove from its cache. If the user needs to sign in again, start the error message with "denied:".
+	Token(rejected string) (string, error)
+}
+
+// GoogleDrive returns a Drive that stores backups in the app's hidden folder in the user's Google Drive. Create a new
+// one when the user switches to another Google account. It has never been tested against the real service.
+func GoogleDrive(tokens TokenSource) (Drive, error) {
+	if tokens == nil {
+		return nil, fmt.Errorf("%w: GoogleDrive needs a TokenSource", appbackup.ErrInput)
+	}
+	return &builtIn{appbackup.GoogleDrive(func(ctx context.Context, rejected string) (string, error) {
+		return callApp(ctx, func() (string, error) { return tokens.Token(rejected) })
+	})}, nil
+}
+
+// builtIn adapts an [appbackup.Drive] to [Drive]. Its methods are called only if the app wraps it in a drive of its
 // own.
-type bucket struct {
+type builtIn struct {
 	drive appbackup.Drive
 }
 
-func (b *bucket) Put(name string, data []byte) (string, error) {
+func (b *builtIn) Put(name string, data []byte) (string, error) {
 	id, err := b.drive.Put(context.Background(), name, data)
 	return id, toApp(err)
 }
 
-func (b *bucket) Get(objectID string, offset, length int64) ([]byte, error) {
+func (b *builtIn) Get(objectID string, offset, length int64) ([]byte, error) {
 	data, err := b.drive.Get(context.Background(), objectID, offset, length)
 	return data, toApp(err)
 }
 
-func (b *bucket) List(listing *Listing) error {
+func (b *builtIn) List(listing *Listing) error {
 	objects, err := b.drive.List(context.Background())
 	for _, o := range objects {
 		listing.Add(o.ID, o.Name, o.Size, o.Time.UnixMilli())
@@ -130,7 +151,7 @@ func (b *bucket) List(listing *Listing) error {
 	return toApp(err)
 }
 
-func (b *bucket) Delete(objectID string) error {
+func (b *builtIn) Delete(objectID string) error {
 	return toApp(b.drive.Delete(context.Background(), objectID))
 }
 

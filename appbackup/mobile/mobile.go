@@ -46,6 +46,17 @@ type Backup struct {
 	done, total atomic.Int64
 }
 
+// Options has the optional settings for Open.
+type Options struct {
+	// User is the app's permanent ID for the account, which keeps the backups of several accounts in one drive apart.
+	User string
+	// KeepHours is the age at which a backup is deleted, unless it is the newest. 0 means a week.
+	KeepHours int32
+}
+
+// NewOptions returns the default options.
+func NewOptions() *Options { return new(Options) }
+
 // Open validates its arguments and returns a Backup without using the network.
 //
 // stateDir is a private, per-user folder, and deviceKey is 32 random bytes from the Keystore or Keychain. The files
@@ -54,9 +65,16 @@ type Backup struct {
 // The account and vaults arguments are required for passwords, and may otherwise be null and "". The vaults string
 // must be compiled into the app. It holds the output of "coffer-vault cluster group" for each trusted vault,
 // separated by white space.
+//
+// options may be null, and later changes to it have no effect.
 func Open(
 	stateDir string, deviceKey []byte, drive Drive, data AppData, files string, account Account, vaults string,
+	options *Options,
 ) (*Backup, error) {
+	if options == nil {
+		options = NewOptions()
+	}
+
 	b := new(Backup)
 	backup, err := appbackup.Open(appbackup.Config{
 		StateDir:  stateDir,
@@ -66,6 +84,8 @@ func Open(
 		Files:     files,
 		Account:   adaptAccount(account),
 		Vaults:    strings.Fields(vaults),
+		User:      options.User,
+		Keep:      time.Duration(options.KeepHours) * time.Hour,
 		Progress:  b.setProgress,
 	})
 	if err != nil {
@@ -91,8 +111,14 @@ const (
 type Status struct {
 	// State is "off", "restoring" or "on".
 	State string
-	// LastUnixMillis is the time of the last complete backup, or 0.
+	// LastUnixMillis is the time of the export in the last backup, or 0.
 	LastUnixMillis int64
+	// MissingCount is the number of files that this backup lacks.
+	MissingCount int
+	// MissingFiles has the relative paths of the first 1,000 of them, one on each line.
+	MissingFiles string
+	// TakeoverPending means that Restore could not write to the drive. The next Run that can write takes over.
+	TakeoverPending bool
 	// FilesPending means that RestoreFiles has yet to download some files.
 	FilesPending bool
 
@@ -135,9 +161,12 @@ func (b *Backup) Status() (*Status, error) {
 		return nil, err
 	}
 	return &Status{
-		State:          string(status.State),
-		LastUnixMillis: unixMillis(status.Last),
-		FilesPending:   status.FilesPending,
+		State:           string(status.State),
+		LastUnixMillis:  unixMillis(status.Last),
+		MissingCount:    status.MissingCount,
+		MissingFiles:    strings.Join(status.MissingFiles, "\n"),
+		TakeoverPending: status.TakeoverPending,
+		FilesPending:    status.FilesPending,
 
 		Key:         status.Key,
 		Passkeys:    strings.Join(status.Passkeys, " "),
@@ -294,6 +323,12 @@ func (b *Backup) Restore(task *Task, beforeUnixMillis int64, acceptDamage, files
 func (b *Backup) RestoreFiles(task *Task, acceptDamage bool) error {
 	b.setProgress(0, 0)
 	return b.backup.RestoreFiles(task.context(), acceptDamage)
+}
+
+// Move continues the backup in the drive that was passed to Open, which must be empty. The key and all unlock methods
+// stay the same. Call Run next.
+func (b *Backup) Move(task *Task) error {
+	return b.backup.Move(task.context())
 }
 
 // TurnOff removes the key from this phone. The backup stays in the drive.

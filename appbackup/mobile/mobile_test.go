@@ -103,7 +103,7 @@ func newDeviceKey() []byte {
 func newPhone(t *testing.T, drive mobile.Drive) *phone {
 	p := new(phone)
 	deviceKey := newDeviceKey()
-	backup, err := mobile.Open(t.TempDir(), deviceKey, drive, p, "", nil, "")
+	backup, err := mobile.Open(t.TempDir(), deviceKey, drive, p, "", nil, "", nil)
 	testfiles.Must(t, err)
 	p.Backup = backup
 
@@ -173,14 +173,39 @@ func TestBackupAndRestore(t *testing.T) {
 }
 
 func TestNullArguments(t *testing.T) {
-	_, err := mobile.Open(t.TempDir(), newDeviceKey(), nil, new(phone), "", nil, "")
+	_, err := mobile.Open(t.TempDir(), newDeviceKey(), nil, new(phone), "", nil, "", nil)
 	wantCode(t, err, "input")
-	_, err = mobile.Open(t.TempDir(), newDeviceKey(), new(cloud), nil, "", nil, "")
+	_, err = mobile.Open(t.TempDir(), newDeviceKey(), new(cloud), nil, "", nil, "", nil)
 	wantCode(t, err, "input")
-	_, err = mobile.Open(t.TempDir(), nil, new(cloud), new(phone), "", nil, "")
+	_, err = mobile.Open(t.TempDir(), nil, new(cloud), new(phone), "", nil, "", nil)
+	wantCode(t, err, "input")
+	_, err = mobile.GoogleDrive(nil)
 	wantCode(t, err, "input")
 	wantCode(t, mobile.CheckDrive(nil, nil), "input")
 	wantCode(t, newPhone(t, new(cloud)).TurnOnWithPassword(nil, "lemon harbour quiet nine"), "input")
+}
+
+func TestOptions(t *testing.T) {
+	drive := new(cloud)
+	firstPhone(t, drive)
+	other, err := mobile.Open(t.TempDir(), newDeviceKey(), drive, new(phone), "", nil, "", &mobile.Options{User: "ben"})
+	testfiles.Must(t, err)
+	_, err = other.Find(nil)
+	wantCode(t, err, "no-backup")
+
+	_, err = mobile.Open(t.TempDir(), newDeviceKey(), drive, new(phone), "", nil, "", &mobile.Options{KeepHours: -1})
+	wantCode(t, err, "input")
+}
+
+type signedOut struct{}
+
+func (signedOut) Token(string) (string, error) { return "", errors.New("denied: signed out") }
+
+func TestGoogleDriveAsksAppForToken(t *testing.T) {
+	drive, err := mobile.GoogleDrive(signedOut{})
+	testfiles.Must(t, err)
+	_, err = newPhone(t, drive).Find(nil)
+	wantCode(t, err, "denied")
 }
 
 func TestExceptionsOfTheApp(t *testing.T) {

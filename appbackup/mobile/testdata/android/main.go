@@ -28,7 +28,9 @@ func main() {
 
 	deviceKey := make([]byte, 32)
 	rand.Read(deviceKey)
-	backup, err := mobile.Open(home+"/backup", deviceKey, drive, chat(home), home+"/media", account(server), os.Args[7])
+	options := mobile.NewOptions()
+	backup, err := mobile.Open(
+		home+"/backup", deviceKey, drive, chat(home), home+"/media", account(server), os.Args[7], options)
 	must(err)
 
 	task := mobile.NewTask()
@@ -39,7 +41,9 @@ func main() {
 	case "new":
 		playNewPhone(task, backup)
 	case "developer":
-		must(mobile.CheckDrive(task, drive))
+		google, err := mobile.GoogleDrive(token(os.Getenv("TOKEN")))
+		must(err)
+		must(mobile.CheckDrive(task, google))
 	default:
 		log.Fatalf("unknown role %q", role)
 	}
@@ -59,6 +63,7 @@ func playOldPhone(task *mobile.Task, backup *mobile.Backup) {
 	must(backup.UnlockWithKey(task, key))
 	must(backup.Restore(task, 0, false, false))
 	must(backup.SetPassword(task, password))
+	must(backup.Move(task))
 	must(backup.Run(task))
 }
 
@@ -105,6 +110,11 @@ func must(err error) {
 		log.Fatal(err)
 	}
 }
+
+// token is an access token that never changes.
+type token string
+
+func (t token) Token(string) (string, error) { return string(t), nil }
 
 // chat is the folder that contains the file "chat".
 type chat string

@@ -3,6 +3,7 @@ import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.Random;
 import mobile.Backup;
+import mobile.Drive;
 import mobile.Found;
 import mobile.Mobile;
 import mobile.Task;
@@ -31,6 +32,10 @@ public final class ChatApp {
 
     private void tell() throws Exception {
         Mobile.checkDrive(null, Cloud.create(dir.resolve("check")));
+        Drive google = Mobile.googleDrive(rejected -> {
+            throw new Exception("denied: signed out of Google");
+        });
+        expect("denied:", () -> new Phone(dir.resolve("google"), google, null, "").backup.find(null));
 
         Phone lost = newPhone("lost");
         turnOn(lost.backup);
@@ -40,6 +45,7 @@ public final class ChatApp {
         restore(next.backup);
         compare(lost, next, saved);
         next.backup.run(null);
+        check(next.backup.status().getMissingCount() == 0, "the backup lacks no file");
         expect("moved:", () -> lost.backup.run(null));
 
         next.backup.setPassword(null, SECOND_PASSWORD);

@@ -11,6 +11,7 @@ import mobile.AppData;
 import mobile.Backup;
 import mobile.Drive;
 import mobile.Mobile;
+import mobile.Options;
 import org.sqlite.SQLiteConnection;
 import org.sqlite.core.Codes;
 import org.sqlite.core.DB;
@@ -35,7 +36,10 @@ final class Phone implements AppData {
         byte[] deviceKey = new byte[32];
         new SecureRandom().nextBytes(deviceKey);
         String stateDir = home.resolve("backup").toString();
-        backup = Mobile.open(stateDir, deviceKey, drive, this, media.toString(), account, vaults);
+        Options options = new Options();
+        options.setUser("anna");
+        options.setKeepHours(48);
+        backup = Mobile.open(stateDir, deviceKey, drive, this, media.toString(), account, vaults, options);
     }
 
     Connection connect() throws SQLException {

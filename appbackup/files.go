@@ -1,0 +1,79 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup/snapshot"
+)
+
+// filesPrefix starts the path of each of [Config.Files] in a snapshot.
+const filesPrefix = "/" + filesName + "/"
+
+// maxMissingNames limits [Status.MissingFiles], because apps poll the status.
+const maxMissingNames = 1000
+
+// fileStamp is what remains the same when a file is renamed or restored.
+type fileStamp struct {
+	size     int64 // in bytes
+	modified int64 // in Unix nanoseconds
+}
+
+func stampOf(size int64, modified time.Time) fileStamp { return fileStamp{size, modified.UnixNano()} }
+
+// walkFiles calls visit for each regular file of [Config.Files] in s. Paths are relative to that folder.
+func (c *call) walkFiles(ctx context.Context, s *snapshot.Snapshot, visit func(path string, e snapshot.Entry)) error {
+	err := c.repo.Walk(ctx, s, filesName, func(path string, e snapshot.Entry) error {
+		if e.Type == "file" {
+			visit(strings.TrimPrefix(path, filesPrefix), e)
+		}
+		return nil
+	})
+	if errors.Is(err, snapshot.ErrNoPath) {
+		return nil
+	}
+	return err
+}
+
+// recordSnapshot makes s the snapshot that [Backup.Status] describes. The caller must save the state.
+func (c *call) recordSnapshot(ctx context.Context, s *snapshot.Snapshot) error {
+	var missing []string
+	if s.Partial {
+		err := c.walkFiles(ctx, s, func(path string, e snapshot.Entry) {
+			if e.Missing {
+				missing = append(missing, path)
+			}
+		})
+
+		// Restoring the files reports a damaged directory.
+		if err != nil && !isDamage(err) {
+			return err
+		}
+	}
+
+	c.Last = s.Time
+	c.MissingCount = len(missing)
+	c.Missing = missing[:min(len(missing), maxMissingNames)]
+	return nil
+}
+
+// phoneSnapshots returns the readable snapshots and checkpoints of all phones, oldest first. It ignores the unreadable
+// ones, which maintenance reports.
+func (c *call) phoneSnapshots(ctx context.Context) ([]*snapshot.Snapshot, error) {
+	all, err := c.repo.Snapshots(ctx)
+	if err != nil && !isDamage(err) && codeOf(err) != ErrOutdated {
+		return nil, err
+	}
+
+	// The snapshots of each phone are in order already.
+	all = slices.DeleteFunc(all, func(s *snapshot.Snapshot) bool { return claimOf(s) == "" })
+	slices.SortStableFunc(all, func(a, b *snapshot.Snapshot) int { return strings.Compare(a.Host, b.Host) })
+	return all, nil
+}
+
+func (c *call) isOwnCheckpoint(s *snapshot.Snapshot) bool {
+	return s.Incomplete && claimOf(s) == c.Claim
+}

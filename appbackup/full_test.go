@@ -1,0 +1,337 @@
+//go:build linux
+
+package appbackup
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"coffer/backup/backuptest"
+	"coffer/backup/tree"
+	"coffer/internal/sleep"
+	"coffer/test/need"
+)
+
+func TestRestoreNeedsNoUpload(t *testing.T) {
+	for _, c := range []struct {
+		refusal error
+		code    Code
+	}{{ErrFull, ErrFull}, {ErrDenied, ErrDenied}, {errNoNetwork, ErrOffline}} {
+		withFakeClock(t, func(t *testing.T) {
+			drive := newCloud()
+			old, key := firstPhone(t, drive, nil)
+			p := unlockedPhone(t, brokenDrive{cloud: drive, putErr: c.refusal}, nil, key)
+			must(t, p.Restore(t.Context(), RestoreOptions{FilesLater: true}))
+			must(t, p.RestoreFiles(t.Context(), false))
+			wantFiles(t, p, old.files())
+			if p.chat != "monday" || !p.status().TakeoverPending {
+				t.Fatalf("restored %q: %+v", p.chat, p.status())
+			}
+			wantCode(t, p.say("tuesday"), c.code)
+
+			// The claim must not end up in a drive without the backup.
+			p.config.Drive = newCloud()
+			p.restart()
+			wantCode(t, p.say("tuesday"), ErrNoBackup)
+
+			must(t, old.say("drawer"))
+			p.config.Drive = drive
+			p.restart()
+			must(t, p.say("tuesday"))
+			wantCode(t, old.say("drawer"), ErrMoved)
+			if p.status().TakeoverPending {
+				t.Error("the takeover is still pending")
+			}
+			nextPhone(t, drive, nil, key, "tuesday")
+		})
+	}
+}
+
+func TestPendingTakeoverYieldsToLaterPhone(t *testing.T) {
+	drive := newCloud()
+	account := new(userAccount)
+	old, key := firstPhone(t, drive, account)
+	p := nextPhone(t, brokenDrive{cloud: drive, putErr: ErrFull}, account, key, "monday")
+	wantCode(t, old.say("drawer"), ErrMoved)
+
+	nextPhone(t, drive, account, key, "monday")
+	p.config.Drive = drive
+	p.restart()
+	wantCode(t, p.say("tuesday"), ErrMoved)
+}
+
+func TestVideoHoldsNothingBack(t *testing.T) {
+	need.Slow(t)
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, key := firstPhone(t, drive, nil)
+		drive.leaveRoom(6 << 20)
+		p.addFile("a/video", randomText(10<<20))
+
+		for night := range 6 {
+			time.Sleep(day)
+			p.addFile(fmt.Sprint("b/photo ", night), randomText(30_000))
+			wantCode(t, p.say(fmt.Sprint("night ", night)), ErrFull, "the export is stored")
+			wantMissing(t, p, "a/video")
+
+			next := nextPhone(t, drive.copy(), nil, key, p.chat)
+			wantMissing(t, next, "a/video")
+			want := p.files()
+			delete(want, "a/video")
+			wantFiles(t, next, want)
+		}
+
+		drive.leaveRoom(11 << 20)
+		must(t, p.say("more room"))
+		wantMissing(t, p)
+		wantFiles(t, nextPhone(t, drive, nil, key, "more room"), p.files())
+	})
+}
+
+// The first backup is interrupted as soon as it uploads media.
+func TestExportIsRestorableFirst(t *testing.T) {
+	drive := newCloud()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	p := newPhone(t, cutOff{drive, cancel}, nil)
+	p.chat = "monday"
+	p.addFile("photo", "beach")
+	p.addFile("album/video", randomText(5<<20))
+	key := p.turnOn()
+
+	wantCode(t, p.Run(ctx), ErrCanceled)
+	if p.status().Last.IsZero() {
+		t.Error("Status does not show the export")
+	}
+	wantMissing(t, p, "album/video")
+	wantMissing(t, nextPhone(t, drive, nil, key, "monday"), "album/video")
+}
+
+func TestRoundsShareTheirTime(t *testing.T) {
+	drive := newCloud()
+	p, key := firstPhone(t, drive, nil)
+	p.addFile("video", randomText(5<<20))
+	must(t, p.say("wiped"))
+
+	earlier, err := restoredBefore(t, drive, key, p.status().Last)
+	if err != nil || earlier.chat != "monday" {
+		t.Errorf("restored %q: %v", earlier.chat, err)
+	}
+}
+
+// Other apps have filled the drive to the last byte, and the new export is too large for the reserve.
+func TestDeletingFreesSpace(t *testing.T) {
+	need.Slow(t)
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		drive.late = lateBy(50 * time.Minute)
+		account := new(userAccount)
+		p, key := firstPhone(t, drive, account)
+		p.addFile("video", randomText(10<<20))
+		p.addFile("kept", randomText(100_000))
+		must(t, p.say("tuesday"))
+		drive.leaveRoom(0)
+
+		large := randomText(800_000)
+		time.Sleep(day)
+		wantCode(t, p.say(large), ErrFull)
+		drive.leaveRoom(0)
+		must(t, os.Remove(filepath.Join(p.config.Files, "video")))
+		must(t, os.Rename(filepath.Join(p.config.Files, "kept"), filepath.Join(p.config.Files, "renamed")))
+
+		// The first night marks the data, and the third one deletes it.
+		for range 3 {
+			time.Sleep(day)
+			wantCode(t, p.say(large), ErrFull)
+			next := nextPhone(t, drive.copy(), &userAccount{note: account.note}, key, "tuesday")
+			wantFiles(t, next, map[string]string{"photo": "beach", "kept": p.files()["renamed"]})
+		}
+		if len(drive.named(reserveFolder)) == 0 {
+			t.Error("nothing is reserved for the next deletion")
+		}
+
+		time.Sleep(day)
+		must(t, p.say(large))
+		wantFiles(t, nextPhone(t, drive.copy(), nil, key, large), p.files())
+	})
+}
+
+// A full drive keeps only the newest snapshot, so that one must have the files that the app has moved.
+func TestFullDriveKeepsRenamedFiles(t *testing.T) {
+	need.Slow(t)
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, key := firstPhone(t, drive, nil)
+		p.addFile("video", randomText(5<<20))
+		must(t, p.say("tuesday"))
+		drive.leaveRoom(0)
+		must(t, os.Rename(filepath.Join(p.config.Files, "video"), filepath.Join(p.config.Files, "renamed")))
+
+		for range 5 {
+			time.Sleep(day)
+			wantCode(t, p.say(time.Now().String()), ErrFull, "the export is stored")
+		}
+		wantFiles(t, nextPhone(t, drive, nil, key, p.chat), p.files())
+	})
+}
+
+func TestFullDriveKeepsLastRestorableExport(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, key := firstPhone(t, drive, nil)
+		time.Sleep(2 * time.Hour)
+		must(t, p.say(randomText(50_000)))
+		damaged := p.status().Last
+		drive.lose(drive.named(backuptest.PackDir)[0])
+		drive.leaveRoom(0)
+
+		for range 5 {
+			time.Sleep(day)
+			if err := p.say(randomText(1 << 20)); err == nil {
+				t.Fatal("the drive is not full")
+			}
+		}
+		if earlier, err := restoredBefore(t, drive, key, damaged); err != nil || earlier.chat != "monday" {
+			t.Errorf("restored %.20q: %v", earlier.chat, err)
+		}
+	})
+}
+
+func TestFullDriveKeepsPreviousPhone(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		_, key := firstPhone(t, drive, nil)
+		time.Sleep(day)
+		changed := time.Now()
+		p := nextPhone(t, drive, nil, key, "monday")
+		must(t, os.Remove(filepath.Join(p.config.Files, "photo")))
+		drive.leaveRoom(0)
+
+		for range 4 {
+			wantCode(t, p.say(time.Now().String()), ErrFull)
+			time.Sleep(day)
+		}
+		old, err := restoredBefore(t, drive, key, changed)
+		must(t, err)
+		wantFiles(t, old, map[string]string{"photo": "beach"})
+	})
+}
+
+// Days without a backup count, too.
+func TestKeepIsMeasuredInTime(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, key := firstPhone(t, drive, nil)
+		p.config.Keep = 3 * day
+		p.restart()
+
+		time.Sleep(2 * day)
+		deleted := time.Now()
+		must(t, p.say("the message has disappeared"))
+		_, err := restoredBefore(t, drive, key, deleted)
+		must(t, err)
+
+		time.Sleep(2 * day)
+		must(t, p.say("later"))
+		_, err = restoredBefore(t, drive, key, deleted)
+		wantCode(t, err, ErrNoBackup)
+	})
+}
+
+// cutOff calls end instead of uploading an object of more than a megabyte.
+type cutOff struct {
+	*cloud
+	end func()
+}
+
+func (d cutOff) Put(ctx context.Context, name string, data []byte) (string, error) {
+	if len(data) > 1<<20 {
+		d.end()
+	}
+	return d.cloud.Put(ctx, name, data)
+}
+
+// slowDrive downloads a megabyte a second, one range after the other.
+type slowDrive struct {
+	*cloud
+	line chan struct{}
+}
+
+func (d slowDrive) Get(ctx context.Context, id string, offset, length int64) ([]byte, error) {
+	d.line <- struct{}{}
+	defer func() { <-d.line }()
+	sleep.For(ctx, time.Duration(length)*time.Microsecond)
+	return d.cloud.Get(ctx, id, offset, length)
+}
+
+// inShortTasks repeats a call, which the system cancels after six seconds, and calls between after each cancellation.
+func inShortTasks(t *testing.T, call func(context.Context) error, between func()) {
+	t.Helper()
+	for task := range 8 {
+		ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
+		err := call(ctx)
+		cancel()
+		if err == nil && task == 0 {
+			t.Fatal("one task was enough")
+		}
+		if err == nil {
+			return
+		}
+		wantCode(t, err, ErrCanceled)
+		between()
+	}
+	t.Fatal("eight tasks were not enough")
+}
+
+func TestDownloadsResume(t *testing.T) {
+	need.Slow(t)
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		old, key := firstPhone(t, drive, nil)
+		old.addFile("a video", randomText(13<<20))
+		must(t, old.say("tuesday"))
+		old.addFile("later photo", "hill")
+
+		// A database with a log takes another path through the restore than the video.
+		old.onExport = func(dir string) error {
+			must(t, os.WriteFile(filepath.Join(dir, "chat-wal"), []byte("\x37\x7f\x06\x82"), 0o600))
+			return os.WriteFile(filepath.Join(dir, "chat"), []byte(old.chat), 0o600)
+		}
+		must(t, old.say("SQLite format 3\x00"+randomText(9<<20-16)))
+
+		p := unlockedPhone(t, slowDrive{drive, make(chan struct{}, 1)}, nil, key)
+		restore := func(ctx context.Context) error { return p.Restore(ctx, RestoreOptions{FilesLater: true}) }
+		inShortTasks(t, restore, func() {})
+		if p.chat != old.chat {
+			t.Fatal("the export differs")
+		}
+
+		// A power cut has spoiled the start of the partial download, and one for a deleted file is left over.
+		p.addFile(tree.TemporaryPrefix+"stale", "x")
+		spoil := sync.OnceFunc(func() {
+			partial, _ := filepath.Glob(filepath.Join(p.config.Files, tree.TemporaryPrefix+"????????????????"))
+			if len(partial) != 1 {
+				t.Fatalf("the partial downloads are %q", partial)
+			}
+			file, err := os.OpenFile(partial[0], os.O_WRONLY, 0)
+			must(t, err)
+			defer file.Close()
+			for at := int64(0); at < 13<<20; at += 3 << 20 {
+				_, err = file.WriteAt([]byte("spoiled"), at)
+				must(t, err)
+			}
+		})
+		inShortTasks(t, func(ctx context.Context) error { return p.RestoreFiles(ctx, false) }, func() {
+			if p.files()["later photo"] != "hill" {
+				t.Error("the video holds up the photo")
+			}
+			spoil()
+		})
+		wantFiles(t, p, old.files())
+	})
+}

@@ -1,0 +1,223 @@
+package appbackup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"time"
+
+	"coffer/test/need"
+)
+
+func TestGooglePassesCheckDrive(t *testing.T) {
+	need.Slow(t)
+	withFakeClock(t, func(t *testing.T) {
+		files := newCloud()
+		files.late = lateBy(time.Minute)
+		g := newGoogle(files)
+		g.pageSize = 460
+		g.perSecond = 200
+		g.cutAfter = 2 << 20
+
+		must(t, CheckDrive(t.Context(), g.drive()))
+		if left := files.named(""); len(left) > 0 || g.limited == 0 {
+			t.Errorf("%d files are left, and the rate limit has refused %d requests", len(left), g.limited)
+		}
+	})
+}
+
+// Only real connections show how net/http treats the status 308 and a broken upload.
+func TestGoogleOverHTTP(t *testing.T) {
+	need.Slow(t)
+	g := newGoogle(newCloud())
+	g.cutAfter = 900_000
+	server := httptest.NewServer(g)
+	defer server.Close()
+	drive := GoogleDrive(g.token).(*googleDrive)
+	drive.origin = server.URL
+
+	old, key := firstPhone(t, drive, nil)
+	old.addFile("video", randomText(1<<20))
+	must(t, old.say("tuesday"))
+	wantFiles(t, nextPhone(t, drive, nil, key, "tuesday"), old.files())
+}
+
+func TestGoogleResumesUploads(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		g := newGoogle(newCloud())
+		g.cutAfter = 300 << 10
+		data := randomBytes(4 << 20)
+		id, err := g.drive().Put(t.Context(), "pack", data)
+		must(t, err)
+
+		stored, err := g.drive().Get(t.Context(), id, 0, int64(len(data)))
+		must(t, err)
+		if !bytes.Equal(stored, data) || g.received > len(data)*5/4 {
+			t.Errorf("sent %d bytes for %d, or stored other ones", g.received, len(data))
+		}
+
+		// No block ever arrives.
+		g.cutAfter = 1000
+		_, err = g.drive().Put(t.Context(), "pack", data)
+		if err == nil || isPermanent(err) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("a hopeless upload ends with %v", err)
+		}
+	})
+}
+
+func TestGoogleRenewsTokens(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		g := newGoogle(newCloud())
+		drive := g.drive()
+		var current string
+		var failure error
+		renewals := 0
+		drive.newToken = func(ctx context.Context, rejected string) (string, error) {
+			if rejected != current {
+				t.Error("the app does not learn which token has expired")
+			}
+			if failure != nil {
+				return "", failure
+			}
+			renewals++
+			current, _ = g.token(ctx, rejected)
+			return current, nil
+		}
+
+		p, key := firstPhone(t, drive, nil)
+		time.Sleep(day)
+		must(t, p.say("tuesday"))
+		if renewals != 2 {
+			t.Errorf("the app was asked for %d tokens on two days", renewals)
+		}
+
+		time.Sleep(day)
+		failure = errNoNetwork
+		wantCode(t, p.say("wednesday"), ErrOffline, "access token")
+		failure = fmt.Errorf("%w: signed out", ErrDenied)
+		wantCode(t, p.say("wednesday"), ErrDenied, "signed out")
+		failure = nil
+		nextPhone(t, drive, nil, key, "tuesday")
+
+		drive.newToken = func(context.Context, string) (string, error) { return "revoked", nil }
+		time.Sleep(day)
+		_, err := p.Find(t.Context())
+		wantCode(t, err, ErrDenied, "401")
+	})
+}
+
+func TestGoogleErrors(t *testing.T) {
+	for _, c := range []struct {
+		status int
+		reason string // "": the answer is a web page
+		want   error  // nil: a temporary error
+	}{
+		{http.StatusNotFound, "notFound", fs.ErrNotExist},
+		{http.StatusNotFound, "", nil},
+		{http.StatusForbidden, "storageQuotaExceeded", ErrFull},
+		{http.StatusForbidden, "insufficientPermissions", ErrDenied},
+		{http.StatusForbidden, "userRateLimitExceeded", nil},
+		{http.StatusForbidden, "dailyLimitExceeded", nil},
+		{http.StatusForbidden, "", nil},
+		{http.StatusUnauthorized, "authError", ErrDenied},
+		{http.StatusServiceUnavailable, "backendError", nil},
+	} {
+		withFakeClock(t, func(t *testing.T) {
+			g := newGoogle(newCloud())
+			g.intercept = func(w http.ResponseWriter, _ *http.Request) bool {
+				if c.reason == "" {
+					http.Error(w, "<html>", c.status)
+				} else {
+					refuse(w, c.status, c.reason)
+				}
+				return true
+			}
+
+			_, err := g.drive().Get(t.Context(), "id", 0, 1)
+			temporary := err != nil && !isPermanent(err)
+			if c.want == nil && !temporary || c.want != nil && !errors.Is(err, c.want) {
+				t.Errorf("%d %s: got %v, want %v", c.status, c.reason, err, c.want)
+			}
+		})
+	}
+}
+
+// Each of these answers would lose data if the adapter took it for a success, or for a permanent failure.
+func TestGoogleMishaps(t *testing.T) {
+	for name, mishap := range map[string]func(*google, http.ResponseWriter, *http.Request) bool{
+		"a page fails": func(_ *google, w http.ResponseWriter, r *http.Request) bool {
+			if r.URL.Query().Has("pageToken") {
+				refuse(w, http.StatusInternalServerError, "internalError")
+			}
+			return r.URL.Query().Has("pageToken")
+		},
+		"a listing is incomplete": func(_ *google, w http.ResponseWriter, r *http.Request) bool {
+			if r.URL.Query().Has("spaces") {
+				answerJSON(w, http.StatusOK, object{"incompleteSearch": true, "files": []object{}})
+			}
+			return r.URL.Query().Has("spaces")
+		},
+		"a session expires": func(g *google, w http.ResponseWriter, r *http.Request) bool {
+			if r.Method == http.MethodPut {
+				refuse(w, http.StatusNotFound, "notFound")
+			}
+			return r.Method == http.MethodPut
+		},
+		"a file is too short": func(_ *google, w http.ResponseWriter, r *http.Request) bool {
+			if r.Method == http.MethodPut {
+				answerJSON(w, http.StatusOK, object{"id": "short", "size": "7"})
+			}
+			return r.Method == http.MethodPut
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withFakeClock(t, func(t *testing.T) {
+				g := newGoogle(newCloud())
+				p, key := firstPhone(t, g.drive(), nil)
+				happened := false
+				g.intercept = func(w http.ResponseWriter, r *http.Request) bool {
+					if happened {
+						return false
+					}
+					happened = mishap(g, w, r)
+					return happened
+				}
+
+				p.addFile("video", randomText(600_000))
+				must(t, p.say("tuesday"))
+				wantFiles(t, nextPhone(t, g.drive(), nil, key, "tuesday"), p.files())
+				if !happened {
+					t.Error("nothing has gone wrong")
+				}
+			})
+		})
+	}
+}
+
+func TestGoogleKnowsWhatFits(t *testing.T) {
+	files := newCloud()
+	g := newGoogle(files)
+	if free, err := g.drive().Free(t.Context()); free != math.MaxInt64 || err != nil {
+		t.Errorf("without a quota, %d bytes are free: %v", free, err)
+	}
+
+	p, _ := firstPhone(t, g.drive(), nil)
+	files.leaveRoom(4 << 20)
+	p.addFile("video", randomText(5<<20))
+	wantCode(t, p.say("tuesday"), ErrFull)
+	wantMissing(t, p, "video")
+	if g.received > 0 {
+		t.Errorf("%d bytes of a video that cannot fit were sent", g.received)
+	}
+
+	files.leaveRoom(6 << 20)
+	must(t, p.say("wednesday"))
+	wantMissing(t, p)
+}

@@ -1,0 +1,123 @@
+package appbackup
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+
+	"coffer/upstream"
+)
+
+// The reserve is a set of placeholder objects, which are deleted one at a time when an important upload does not fit.
+// Without it, media or the user's mail could fill the drive to the last byte. The export would then have no room, and
+// neither would the tombstone that must be written before anything is deleted.
+//
+// As on a disk, [upstream.Borrow] and [upstream.PutOptions.Reserve] mark the uploads that may use it. Only the latter
+// may take the first piece.
+const (
+	reserveFolder = "reserve/"
+
+	// The pieces double in size, so that a small export needs little space and a large one few objects.
+	firstPieceBytes = 128 << 10
+	maxPieceBytes   = 4 << 20
+	maxPieces       = 8 // 16 MiB in total
+
+	// reservedExports is how many exports the reserve should hold, because freeing space takes up to three nights.
+	reservedExports = 4
+)
+
+// reservePieces returns the sizes of the reserve's pieces for an export of the given size. All sizes are in bytes.
+func reservePieces(exportBytes int64) []int64 {
+	pieces := []int64{firstPieceBytes}
+	for sum := int64(0); len(pieces) < maxPieces && sum <= reservedExports*exportBytes; {
+		next := min(2*pieces[len(pieces)-1], maxPieceBytes)
+		pieces = append(pieces, next)
+		sum += next
+	}
+	return pieces
+}
+
+func (b *driveBackend) pieceName(n int) string { return b.reserve + strconv.Itoa(n) }
+
+// lackingPieces returns the numbers of the given pieces that are not in the drive.
+func (b *driveBackend) lackingPieces(ctx context.Context, pieces []int64) (lacking []int, err error) {
+	for n := range pieces {
+		_, err := b.newest(ctx, b.pieceName(n))
+		if errors.Is(err, upstream.ErrNotExist) {
+			lacking = append(lacking, n)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return lacking, nil
+}
+
+// fillReserve uploads the pieces that are missing. It returns [upstream.ErrFull] if they do not fit.
+func (b *driveBackend) fillReserve(ctx context.Context, pieces []int64) error {
+	lacking, err := b.lackingPieces(ctx, pieces)
+	if err != nil {
+		return err
+	}
+
+	for _, n := range lacking {
+		zeros := strings.NewReader(strings.Repeat("\x00", int(pieces[n])))
+		if _, err := b.Put(ctx, b.pieceName(n), zeros, pieces[n], upstream.PutOptions{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// usablePieces returns the existing pieces of the reserve that an upload may delete, the largest first.
+func (b *driveBackend) usablePieces(ctx context.Context, o upstream.PutOptions) (usable []Object, err error) {
+	allowed := o.Reserve || upstream.MayBorrow(ctx)
+	if !allowed || b.reserve == "" {
+		return nil, nil
+	}
+
+	for n := range maxPieces {
+		if n == 0 && !o.Reserve {
+			continue
+		}
+		copies, err := b.copies(ctx, b.pieceName(n))
+		if err != nil {
+			return nil, err
+		}
+		usable = append(usable, copies...)
+	}
+	slices.Reverse(usable)
+	return usable, nil
+}
+
+// sendUsingReserve is like [driveBackend.send]. If the drive is full, it deletes pieces of the reserve until the object
+// fits, provided that ctx or o allow it.
+func (b *driveBackend) sendUsingReserve(
+	ctx context.Context, name string, content []byte, o upstream.PutOptions,
+) (Object, error) {
+	// The pieces are listed first, so that an upload also tries again if a concurrent one has deleted them.
+	pieces, err := b.usablePieces(ctx, o)
+	if err != nil {
+		return Object{}, err
+	}
+
+	for ; ; pieces = pieces[1:] {
+		stored, err := b.send(ctx, name, content)
+		if !errors.Is(err, upstream.ErrFull) || len(pieces) == 0 {
+			return stored, err
+		}
+		if err := b.remove(ctx, pieces[:1]); err != nil {
+			return Object{}, err
+		}
+	}
+}
+
+// releaseReserve deletes the whole reserve.
+func (b *driveBackend) releaseReserve(ctx context.Context) error {
+	pieces, err := b.usablePieces(ctx, upstream.PutOptions{Reserve: true})
+	if err != nil {
+		return err
+	}
+	return b.remove(ctx, pieces)
+}

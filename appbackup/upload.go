@@ -1,0 +1,268 @@
+package appbackup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"coffer/backup"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+	"coffer/backup/tree"
+	"coffer/upstream"
+)
+
+// The limits for the new files in one round, in bytes. Rounds double in size, so that a round that does not fit wastes
+// at most about half of the free space until a prune deletes its packs.
+const (
+	firstRoundBytes = 4 << 20
+	maxRoundBytes   = 256 << 20
+)
+
+// An upload stores one export and the files in rounds, so that the export never waits for media. Each round is a
+// snapshot that can be restored. It has the export, the files that were stored earlier, and some new files. The other
+// new files are deferred, which means that the snapshot has only their names, as for unreadable files.
+//
+// On most nights, all new files fit into the first round.
+type upload struct {
+	*call
+	reserve   []int64 // see [reservePieces]
+	inodeSalt uint64  // see [area]; with one salt for all rounds, the export is read only once
+
+	last     *snapshot.Snapshot // of the last round; nil before the first
+	lacking  error              // why last lacks files other than the deferred ones; may be nil
+	deferred map[string]int64   // the sizes of the deferred files in bytes, by path in Files
+}
+
+// backUp exports the app's data, and stores it along with the files. It records each snapshot for [Backup.Status].
+//
+// It returns the last snapshot, or nil if the export was not stored. A snapshot comes with an error if it lacks files,
+// if the drive is too full for the reserve, or if a prune may delete some of its data ([snapshot.ErrUnconfirmed]).
+func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
+	if err := c.checkFiles(); err != nil {
+		return nil, err
+	}
+
+	// If the export cannot be removed now, the next run reports it.
+	defer os.RemoveAll(c.path(exportDir))
+	exportBytes, err := c.export(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	u := &upload{call: c, reserve: reservePieces(exportBytes), inodeSalt: rand.Uint64()}
+	if err := u.storeExport(ctx); err != nil {
+		return u.last, err
+	}
+
+	// New files must not take the room of the next exports.
+	err = c.backend.fillReserve(ctx, u.reserve)
+	if err == nil {
+		err = u.storeFiles(ctx)
+	}
+	if errors.Is(err, upstream.ErrFull) {
+		const text = "the export is stored, but the drive is nearly full (files without room: %d): %w"
+		err = fmt.Errorf(text, len(u.deferred), err)
+	}
+	return u.last, cmp.Or(err, u.lacking)
+}
+
+// storeExport runs the first round. It includes a few new files, unless the drive is short of space.
+func (u *upload) storeExport(ctx context.Context) error {
+	stored, err := u.storedFiles(ctx)
+	if err != nil {
+		return err
+	}
+	lacking, err := u.backend.lackingPieces(ctx, u.reserve)
+	if err != nil {
+		return err
+	}
+
+	// The first backup has not made its reserve yet.
+	if len(lacking) == 0 || u.Last.IsZero() {
+		if err := u.firstRound(ctx, stored, firstRoundBytes); !errors.Is(err, upstream.ErrFull) {
+			return err
+		}
+	}
+	return u.firstRound(upstream.Borrow(ctx), stored, 0)
+}
+
+// firstRound stores the export and up to room bytes of new files, and notes the others in u.deferred.
+//
+// A file that looks like a stored one is always read, because it needs no room. If it were deferred after the app has
+// renamed it, its only copy would expire with the older snapshots.
+func (u *upload) firstRound(ctx context.Context, stored map[fileStamp]bool, room int64) error {
+	var mu sync.Mutex
+	deferred := make(map[string]int64)
+	err := u.round(ctx, func(path string, e *tree.Entry) bool {
+		mu.Lock()
+		defer mu.Unlock()
+
+		switch {
+		case stored[stampOf(e.Size, time.Unix(e.Mtime.Sec, int64(e.Mtime.Nsec)))]:
+		case e.Size <= room:
+			room -= e.Size
+		default:
+			deferred[path] = e.Size
+			return true
+		}
+		return false
+	})
+	if err == nil {
+		u.deferred = deferred
+	}
+	return err
+}
+
+// storeFiles stores the deferred files, the smallest first, until the drive is full.
+func (u *upload) storeFiles(ctx context.Context) error {
+	queue := slices.SortedFunc(maps.Keys(u.deferred), func(a, b string) int {
+		return cmp.Or(cmp.Compare(u.deferred[a], u.deferred[b]), strings.Compare(a, b))
+	})
+
+	for limit := int64(firstRoundBytes); len(queue) > 0; limit = min(2*limit, maxRoundBytes) {
+		room, err := u.roomForFiles(ctx)
+		if err != nil {
+			return err
+		}
+		if u.deferred[queue[0]] > room {
+			return upstream.ErrFull
+		}
+
+		batch := map[string]bool{queue[0]: true}
+		size := u.deferred[queue[0]]
+		for queue = queue[1:]; len(queue) > 0 && size+u.deferred[queue[0]] <= min(limit, room); queue = queue[1:] {
+			batch[queue[0]] = true
+			size += u.deferred[queue[0]]
+		}
+
+		err = u.laterRound(ctx, batch)
+		if errors.Is(err, upstream.ErrFull) {
+			return cmp.Or(u.keepCheckpointed(ctx), err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// roomForFiles returns how many bytes of files are worth trying. Without such a limit, a video that does not fit is
+// uploaded up to the end of the drive again every few days.
+func (u *upload) roomForFiles(ctx context.Context) (int64, error) {
+	// An interrupted upload needs less room than the size of its files, so only an attempt can tell whether it fits.
+	all, err := u.phoneSnapshots(ctx)
+	if err != nil || slices.ContainsFunc(all, u.isOwnCheckpoint) {
+		return math.MaxInt64, err
+	}
+
+	// The margin is for padding and metadata.
+	free, err := u.backend.Free(ctx)
+	return free - free/16 - firstPieceBytes, err
+}
+
+// laterRound stores the given deferred files, and those that the app has added since the first round.
+func (u *upload) laterRound(ctx context.Context, batch map[string]bool) error {
+	rest := maps.Clone(u.deferred)
+	maps.DeleteFunc(rest, func(path string, _ int64) bool { return batch[path] })
+	err := u.round(ctx, func(path string, _ *tree.Entry) bool {
+		_, waits := rest[path]
+		return waits
+	})
+	if err == nil {
+		u.deferred = rest
+	}
+	return err
+}
+
+// keepCheckpointed adds the files that a failed round has completed to a snapshot, because checkpoints are deleted
+// when the drive is full.
+func (u *upload) keepCheckpointed(ctx context.Context) error {
+	all, err := u.phoneSnapshots(ctx)
+	if err != nil || len(all) == 0 || !u.isOwnCheckpoint(all[len(all)-1]) {
+		return err
+	}
+	return u.laterRound(upstream.Borrow(ctx), nil)
+}
+
+// round makes one snapshot, and records it. It calls defers concurrently for each new or changed file in Files.
+func (u *upload) round(ctx context.Context, defers func(path string, e *tree.Entry) bool) error {
+	ctx, closeFolders := context.WithCancel(ctx)
+	defer closeFolders()
+
+	areas := &appSource{run: ctx, export: &area{path: u.path(exportDir), failed: u.stop, inodeSalt: u.inodeSalt}}
+	if u.config.Files != "" {
+		areas.files = &area{path: u.config.Files, defers: defers}
+	}
+	if u.filesPending() {
+		areas.pending, areas.pendingErr = u.pendingFiles(ctx)
+	}
+	o := backup.BackupOptions{
+		Source:   source,
+		Path:     source,
+		Host:     string(u.Claim),
+		Files:    areas,
+		Every:    checkpointEvery,
+		Progress: u.progress,
+	}
+
+	// All rounds have the time of the export, so that [RestoreOptions.Before] skips them together.
+	if u.last != nil {
+		o.Time = u.last.Time
+	}
+
+	s, result, err := u.repo.Backup(ctx, o)
+	if errors.Is(err, snapshot.ErrUnconfirmed) {
+		u.last = s
+	}
+	if err != nil {
+		return err
+	}
+
+	u.last = s
+	u.lacking = u.filesError(areas, result)
+	u.First = cmp.Or(u.First, s.Time)
+	if err := u.recordSnapshot(ctx, s); err != nil {
+		return err
+	}
+	return u.save()
+}
+
+// filesError returns the error for the files that a round could not read, or nil. It is meaningful only if the round
+// has deferred no file.
+func (u *upload) filesError(areas *appSource, result report.Report) error {
+	if areas.files != nil && areas.files.database.Load() != nil {
+		const text = "%w: Files contains the database %s; move it out of Files, and copy it in Export"
+		return fmt.Errorf(text, ErrInput, *areas.files.database.Load())
+	}
+	if len(result.Failed) > 0 {
+		return cmp.Or(areas.pendingErr, u.fileError(result.Failed[0]))
+	}
+	return nil
+}
+
+// storedFiles describes the files in the newest snapshot or checkpoint.
+func (u *upload) storedFiles(ctx context.Context) (map[fileStamp]bool, error) {
+	all, err := u.phoneSnapshots(ctx)
+	if err != nil || len(all) == 0 {
+		return nil, err
+	}
+
+	// An unreadable snapshot must not prevent the backup. Its files merely count as new.
+	stored := make(map[fileStamp]bool)
+	_ = u.walkFiles(ctx, all[len(all)-1], func(_ string, e snapshot.Entry) {
+		if !e.Missing {
+			stored[stampOf(e.Size, e.ModTime)] = true
+		}
+	})
+	return stored, ctx.Err()
+}
