@@ -40,6 +40,9 @@ func (f *outFile) resume(ctx context.Context, spans []store.Span) (missing []sto
 		return spans
 	}
 	defer func() {
+		if ctx.Err() != nil && f.putBack(aside) {
+			return
+		}
 		if err := f.dir.Remove(aside); err != nil {
 			r.log.Warn(tree.Join(f.dir.path, aside), err)
 		}
@@ -64,6 +67,14 @@ func (f *outFile) resume(ctx context.Context, spans []store.Span) (missing []sto
 		f.write(s.Off, data)
 		return true
 	})
+}
+
+// putBack makes the file aside the temporary file of f again, because an interrupted copy has less data than its source.
+func (f *outFile) putBack(aside string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.close()
+	return f.dir.Rename(aside, f.dir.Dir, tempName(f.entry.Name)) == nil
 }
 
 // adopt takes over the temporary file that an interrupted restore has left for f, and returns the spans that the
