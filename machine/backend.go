@@ -58,6 +58,11 @@ func SaveSecret(file, path, secret string) error {
 // TryAccessKeys writes, reads and deletes a test object in the bucket t, creating the bucket if necessary. Missing
 // delete permission is not an error, because backups only add objects. With that permission, it also tries a large one.
 func TryAccessKeys(ctx context.Context, t config.Target, access, secret string) (mayDelete bool, err error) {
+	const large = true
+	return tryAccessKeys(ctx, t, access, secret, large)
+}
+
+func tryAccessKeys(ctx context.Context, t config.Target, access, secret string, large bool) (mayDelete bool, err error) {
 	c, err := open.FromConfig(t, nil)
 	if err != nil {
 		return false, err
@@ -76,7 +81,7 @@ func TryAccessKeys(ctx context.Context, t config.Target, access, secret string) 
 	}
 
 	// Only web servers limit the size of a request.
-	if err == nil && (c.At.Kind == config.KindS3 || c.At.Kind == config.KindRclone) {
+	if err == nil && large && (c.At.Kind == config.KindS3 || c.At.Kind == config.KindRclone) {
 		err = probeLarge(ctx, b)
 	}
 	return err == nil, err

@@ -62,7 +62,8 @@ func (m *Machine) KeepMetadata(ctx context.Context) error {
 			return true
 		}
 		c := config.Target{Name: old.Name, URL: old.URL, Region: old.Region}
-		_, err := TryAccessKeys(ctx, c, old.AccessKey, old.SecretKey)
+		const large = false
+		_, err := tryAccessKeys(ctx, c, old.AccessKey, old.SecretKey, large)
 		return err != nil
 	}
 	if err := keyring.UpdateMetadata(ctx, m.VaultClient(), own, targets, replace); err != nil {
