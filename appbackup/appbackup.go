@@ -199,8 +199,9 @@ type Status struct {
 	State State
 	Last  time.Time // time of the export in the last snapshot made or restored on this phone; zero if none
 
-	// MissingCount is the number of [Config.Files] that this snapshot lacks, because they were not uploaded yet, did
-	// not fit, or were unreadable or lost. MissingFiles has the relative paths of the first 1,000, with slashes.
+	// MissingCount is the number of [Config.Files] that this snapshot lacks or has only in an older version, because
+	// they were not uploaded yet, did not fit or were unreadable. It does not count files in unreadable folders, for
+	// which [Backup.Run] returns an error. MissingFiles has the relative paths of the first 1,000, with slashes.
 	MissingCount int
 	MissingFiles []string
 

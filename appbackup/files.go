@@ -43,7 +43,7 @@ func (c *call) recordSnapshot(ctx context.Context, s *snapshot.Snapshot) error {
 	var missing []string
 	if s.Partial {
 		err := c.walkFiles(ctx, s, func(path string, e snapshot.Entry) {
-			if e.Missing {
+			if e.Missing || e.Changed {
 				missing = append(missing, path)
 			}
 		})

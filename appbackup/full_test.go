@@ -93,6 +93,58 @@ func TestVideoHoldsNothingBack(t *testing.T) {
 	})
 }
 
+// The app copies a video to another folder and deletes the original, which changes its timestamp.
+func TestMovedVideoSurvivesFullDrive(t *testing.T) {
+	need.Slow(t)
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, key := firstPhone(t, drive, nil)
+		video := randomText(5 << 20)
+		p.addFile("old/video", video)
+		must(t, p.say("tuesday"))
+
+		drive.leaveRoom(1 << 20)
+		must(t, os.RemoveAll(filepath.Join(p.config.Files, "old")))
+		p.addFile("new/video", video)
+		must(t, os.Chtimes(filepath.Join(p.config.Files, "new/video"), time.Time{}, time.Unix(1e9, 0)))
+		time.Sleep(day)
+		must(t, p.say("wednesday"))
+		wantFiles(t, nextPhone(t, drive, nil, key, "wednesday"), p.files())
+	})
+}
+
+// A video is backed up while it is half downloaded, and the whole one does not fit.
+func TestOutdatedFileCountsAsMissing(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, _ := firstPhone(t, drive, nil)
+		p.addFile("video", "the first half")
+		must(t, p.say("tuesday"))
+
+		drive.leaveRoom(1 << 20)
+		p.addFile("video", randomText(5<<20))
+		wantCode(t, p.say("wednesday"), ErrFull)
+		wantMissing(t, p, "video")
+	})
+}
+
+// The new phone cannot write its claim, so the old one goes on and deletes the snapshot that is being restored.
+func TestPendingFilesOutliveTheirSnapshot(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		old, key := firstPhone(t, drive, nil)
+		p := unlockedPhone(t, brokenDrive{cloud: drive, putErr: ErrFull}, nil, key)
+		must(t, p.Restore(t.Context(), RestoreOptions{FilesLater: true}))
+		for range 4 {
+			time.Sleep(4 * day)
+			must(t, old.say("drawer"))
+		}
+
+		must(t, p.RestoreFiles(t.Context(), false))
+		wantFiles(t, p, old.files())
+	})
+}
+
 // The first backup is interrupted as soon as it uploads media.
 func TestExportIsRestorableFirst(t *testing.T) {
 	drive := newCloud()

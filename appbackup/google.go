@@ -16,6 +16,7 @@ import (
 	"net/textproto"
 	"net/url"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -141,7 +142,12 @@ func (d *googleDrive) uploadResumably(ctx context.Context, metadata, data []byte
 	if err != nil {
 		return nil, err
 	}
+
+	// The session receives the access token.
 	session := started.header.Get("Location")
+	if !strings.HasPrefix(session, d.origin+"/") {
+		return nil, errors.New("the upload session is on another server")
+	}
 
 	// The transport may still read a body after the request has failed, but Put must not retain data.
 	data = bytes.Clone(data)

@@ -49,6 +49,23 @@ func TestGoogleOverHTTP(t *testing.T) {
 	wantFiles(t, nextPhone(t, drive, nil, key, "tuesday"), old.files())
 }
 
+func TestGoogleKeepsTokenFromOtherServers(t *testing.T) {
+	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		t.Error("another server has received a request")
+	}))
+	defer other.Close()
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Location", other.URL+"/upload")
+	}))
+	defer server.Close()
+
+	drive := GoogleDrive(func(context.Context, string) (string, error) { return "token", nil }).(*googleDrive)
+	drive.origin = server.URL
+	if _, err := drive.Put(t.Context(), "pack", randomBytes(googleResumableBytes+1)); err == nil {
+		t.Error("the upload has succeeded")
+	}
+}
+
 func TestGoogleResumesUploads(t *testing.T) {
 	withFakeClock(t, func(t *testing.T) {
 		g := newGoogle(newCloud())

@@ -32,6 +32,13 @@ func (b *Backup) RestoreFiles(ctx context.Context, acceptDamage bool) error {
 		if err := c.checkOwner(ctx); err != nil {
 			return err
 		}
+
+		// The old phone may delete the snapshot until it learns of the takeover.
+		if c.Unclaimed {
+			if err := cmp.Or(c.putClaimIfPossible(ctx), c.save()); err != nil {
+				return err
+			}
+		}
 		s, err := c.pendingSnapshot(ctx, acceptDamage)
 		if err == nil {
 			_, err = c.restoreFiles(ctx, s, acceptDamage)
@@ -53,15 +60,15 @@ func (s *state) filesPending() bool { return s.Pending.Claim != "" }
 // pendingSnapshot returns the snapshot from which to finish a postponed restore. It matches by phone and timestamp,
 // because a repair changes snapshot IDs.
 //
-// If that snapshot is lost, it uses this phone's newest complete snapshot, which also has the files. As a last resort,
-// acceptDamage allows the newest snapshot from any phone.
+// If that snapshot is lost, it uses this phone's newest complete snapshot, which also has the files, or else a later
+// one of the old phone. As a last resort, acceptDamage allows the newest snapshot from any phone.
 func (c *call) pendingSnapshot(ctx context.Context, acceptDamage bool) (*snapshot.Snapshot, error) {
 	all, err := c.repo.Snapshots(ctx)
 	if err != nil && !isDamage(err) {
 		return nil, err
 	}
 
-	var whole, newest *snapshot.Snapshot
+	var whole, later, newest *snapshot.Snapshot
 	isNewer := func(s, than *snapshot.Snapshot) bool { return than == nil || positionOf(s).after(positionOf(than)) }
 	for _, s := range all {
 		if s.Incomplete || claimOf(s) == "" {
@@ -73,11 +80,14 @@ func (c *call) pendingSnapshot(ctx context.Context, acceptDamage bool) (*snapsho
 		if claimOf(s) == c.Claim && !s.Partial && isNewer(s, whole) {
 			whole = s
 		}
+		if claimOf(s) == c.Pending.Claim && positionOf(s).after(c.Pending) && isNewer(s, later) {
+			later = s
+		}
 		if acceptDamage && isNewer(s, newest) {
 			newest = s
 		}
 	}
-	if substitute := cmp.Or(whole, newest); substitute != nil {
+	if substitute := cmp.Or(whole, later, newest); substitute != nil {
 		return substitute, nil
 	}
 	return nil, fmt.Errorf("%w: the drive is missing the backup whose files are still to be restored", ErrDamaged)

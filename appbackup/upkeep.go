@@ -268,20 +268,38 @@ func (c *call) purgeDeletedFiles(ctx context.Context, s *snapshot.Snapshot) erro
 	if c.config.Files == "" || c.filesPending() {
 		return nil
 	}
-	paths, stamps, err := c.localFiles()
+	unsaved, err := c.localFiles()
 	if err != nil {
 		return err
 	}
 
-	// A file that looks like one on the phone may have been renamed.
-	deleted := make(map[string]bool)
+	gone := make(map[string]int64)
 	err = c.walkFiles(ctx, s, func(path string, e snapshot.Entry) {
-		if !e.Missing && !paths[path] && !stamps[stampOf(e.Size, e.ModTime)] {
+		if e.Missing {
+			return
+		}
+		if _, here := unsaved[path]; !here {
+			gone[path] = e.Size
+		}
+		delete(unsaved, path)
+	})
+	if err != nil {
+		return err
+	}
+
+	// A file may have been moved if the phone has one of its size at a path that s lacks.
+	arrived := make(map[int64]bool)
+	for _, size := range unsaved {
+		arrived[size] = true
+	}
+	deleted := make(map[string]bool)
+	for path, size := range gone {
+		if !arrived[size] {
 			deleted[filesPrefix+path] = true
 		}
-	})
-	if err != nil || len(deleted) == 0 {
-		return err
+	}
+	if len(deleted) == 0 {
+		return nil
 	}
 
 	if err := c.backend.releaseReserve(ctx); err != nil {
@@ -290,28 +308,26 @@ func (c *call) purgeDeletedFiles(ctx context.Context, s *snapshot.Snapshot) erro
 	return c.repo.PurgeFiles(ctx, s, deleted)
 }
 
-// localFiles describes everything in [Config.Files]. Paths are relative to that folder, with slashes.
-func (c *call) localFiles() (paths map[string]bool, stamps map[fileStamp]bool, err error) {
+// localFiles returns the size of everything in [Config.Files] by its path, relative to that folder and with slashes.
+func (c *call) localFiles() (map[string]int64, error) {
 	root, err := filepath.EvalSymlinks(c.config.Files)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 
-	paths = make(map[string]bool)
-	stamps = make(map[fileStamp]bool)
+	sizes := make(map[string]int64)
 	err = filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
 		if err != nil {
 			return err
 		}
 		rel, err := filepath.Rel(root, path)
-		paths[filepath.ToSlash(rel)] = true
-		stamps[stampOf(info.Size(), info.ModTime())] = true
+		sizes[filepath.ToSlash(rel)] = info.Size()
 		return err
 	})
 	if err != nil {
-		return nil, nil, fmt.Errorf("looking for deleted files: %w", err)
+		return nil, fmt.Errorf("looking for deleted files: %w", err)
 	}
-	return paths, stamps, nil
+	return sizes, nil
 }
 
 // expiredOfEarlierPhones returns the IDs of the given snapshots that were made by the user's previous phones. It

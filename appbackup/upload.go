@@ -9,6 +9,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -78,7 +79,7 @@ func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 
 // storeExport runs the first round. It includes a few new files, unless the drive is short of space.
 func (u *upload) storeExport(ctx context.Context) error {
-	stored, err := u.storedFiles(ctx)
+	stored, gone, err := u.storedFiles(ctx)
 	if err != nil {
 		return err
 	}
@@ -87,20 +88,29 @@ func (u *upload) storeExport(ctx context.Context) error {
 		return err
 	}
 
+	// A move to another file system keeps only the size.
+	renamed := func(e *tree.Entry) bool { return stored[stampOf(e.Size, time.Unix(e.Mtime.Sec, int64(e.Mtime.Nsec)))] }
+	moved := func(e *tree.Entry) bool { return gone[e.Size] || renamed(e) }
+
 	// The first backup has not made its reserve yet.
 	if len(lacking) == 0 || u.Last.IsZero() {
-		if err := u.firstRound(ctx, stored, firstRoundBytes); !errors.Is(err, upstream.ErrFull) {
+		if err := u.firstRound(ctx, moved, firstRoundBytes); !errors.Is(err, upstream.ErrFull) {
 			return err
 		}
 	}
-	return u.firstRound(upstream.Borrow(ctx), stored, 0)
+	if len(gone) > 0 {
+		if err := u.firstRound(upstream.Borrow(ctx), moved, 0); !errors.Is(err, upstream.ErrFull) {
+			return err
+		}
+	}
+	return u.firstRound(upstream.Borrow(ctx), renamed, 0)
 }
 
 // firstRound stores the export and up to room bytes of new files, and notes the others in u.deferred.
 //
 // A file that looks like a stored one is always read, because it needs no room. If it were deferred after the app has
 // renamed it, its only copy would expire with the older snapshots.
-func (u *upload) firstRound(ctx context.Context, stored map[fileStamp]bool, room int64) error {
+func (u *upload) firstRound(ctx context.Context, looksStored func(*tree.Entry) bool, room int64) error {
 	var mu sync.Mutex
 	deferred := make(map[string]int64)
 	err := u.round(ctx, func(path string, e *tree.Entry) bool {
@@ -108,7 +118,7 @@ func (u *upload) firstRound(ctx context.Context, stored map[fileStamp]bool, room
 		defer mu.Unlock()
 
 		switch {
-		case stored[stampOf(e.Size, time.Unix(e.Mtime.Sec, int64(e.Mtime.Nsec)))]:
+		case looksStored(e):
 		case e.Size <= room:
 			room -= e.Size
 		default:
@@ -250,19 +260,30 @@ func (u *upload) filesError(areas *appSource, result report.Report) error {
 	return nil
 }
 
-// storedFiles describes the files in the newest snapshot or checkpoint.
-func (u *upload) storedFiles(ctx context.Context) (map[fileStamp]bool, error) {
+// storedFiles describes the files in the newest snapshot and in any later checkpoint. gone has the sizes of those that
+// are no longer at their paths.
+func (u *upload) storedFiles(ctx context.Context) (stored map[fileStamp]bool, gone map[int64]bool, err error) {
 	all, err := u.phoneSnapshots(ctx)
-	if err != nil || len(all) == 0 {
-		return nil, err
+	if err != nil {
+		return nil, nil, err
 	}
 
-	// An unreadable snapshot must not prevent the backup. Its files merely count as new.
-	stored := make(map[fileStamp]bool)
-	_ = u.walkFiles(ctx, all[len(all)-1], func(_ string, e snapshot.Entry) {
-		if !e.Missing {
+	stored = make(map[fileStamp]bool)
+	gone = make(map[int64]bool)
+	for _, s := range slices.Backward(all) {
+		// An unreadable snapshot must not prevent the backup. Its files merely count as new.
+		_ = u.walkFiles(ctx, s, func(path string, e snapshot.Entry) {
+			if e.Missing {
+				return
+			}
 			stored[stampOf(e.Size, e.ModTime)] = true
+			if _, err := os.Lstat(filepath.Join(u.config.Files, path)); err != nil {
+				gone[e.Size] = true
+			}
+		})
+		if !s.Incomplete {
+			break
 		}
-	})
-	return stored, ctx.Err()
+	}
+	return stored, gone, ctx.Err()
 }
