@@ -165,17 +165,18 @@ func TestRead(t *testing.T) {
 		for range fewestParts {
 			result, err := h.check(config.Target{}, Part{From: from})
 			from = result.Part.End()
-			if err == nil {
+			if err == nil && found == 0 {
 				continue
 			}
+			// Once the damage is known, every check reads that pack again.
 			found++
 			wantFound(t, err, "1 object is damaged")
 		}
 		h.flip(pack)
 		break
 	}
-	if found != 1 {
-		t.Errorf("%d checks found the damage, want 1", found)
+	if found == 0 {
+		t.Error("no check found the damage")
 	}
 	for pack := range h.packs() {
 		if err := os.Remove(pack); err != nil {
@@ -365,9 +366,10 @@ func TestFailureHidesNoDamage(t *testing.T) {
 // If no server can load a dump, the restore test says so. That is no damage.
 func TestRestoreTestDumpWithoutServer(t *testing.T) {
 	h := newHome(t)
-	h.write("db.sql", "create table cakes ();")
-	h.source = filepath.Join(h.source, "db.sql")
-	h.backup("laptop", time.Now())
+	options := backup.BackupOptions{Source: "docs", Host: "laptop"}
+	if _, _, err := h.repo.BackupStream(t.Context(), options, strings.NewReader("create table cakes ();")); err != nil {
+		t.Fatal(err)
+	}
 	h.c.Folders[0].Command = []string{"sh", "-c", "PGHOST=/nowhere pg_dumpall --clean --if-exists"}
 
 	got, err := h.c.restoreTest(t.Context(), h.repo)
