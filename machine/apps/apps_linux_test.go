@@ -182,6 +182,16 @@ func TestRestoreTestResults(t *testing.T) {
 	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no pies") {
 		t.Errorf("after a refusal: %v", err)
 	}
+	for _, failure := range []string{
+		"server closed the connection unexpectedly",
+		"ERROR 2013 (HY000) at line 9: Lost connection to server during query",
+		"ERROR 1114 (HY000) at line 9: The table pies is full",
+		"ERROR:  could not extend file: No space left on device",
+	} {
+		if _, err := restoreTest("echo '"+failure+"' >errors; refused", 11); err == nil || errors.Is(err, ErrRefused) {
+			t.Errorf("after %q: %v", failure, err)
+		}
+	}
 	if _, err := restoreTest("wc -l", 1<<60); err == nil || errors.Is(err, ErrRefused) {
 		t.Errorf("without room: %v", err)
 	}

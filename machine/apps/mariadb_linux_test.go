@@ -79,8 +79,11 @@ func TestHostileMariaDBUser(t *testing.T) {
 
 		dump = dumpWith(m, server, "select 1 into outfile '"+server.Dir+"/planted'")
 		_, err := server.RestoreTest(t.Context(), strings.NewReader(dump), 1)
-		if !errors.Is(err, ErrRefused) || m.Succeeds("test", "-e", "server/db/planted") {
+		if err == nil || !strings.Contains(err.Error(), "planted") || m.Succeeds("test", "-e", "server/db/planted") {
 			t.Errorf("the dump reached the real server's directory: %v", err)
+		}
+		if errors.Is(err, ErrRefused) {
+			t.Errorf("a folder that the sandbox lacks counts as damage: %v", err)
 		}
 	})
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -29,6 +30,11 @@ var sandboxScript string
 
 // ErrRefused means that an empty server could not load a dump.
 var ErrRefused = errors.New("an empty server rejected the dump")
+
+// notTheDump matches the errors that say nothing about a dump, because the temporary server has died, has run out of
+// space or memory, or lacks a file that the real server has.
+var notTheDump = regexp.MustCompile(`(?i)ERROR 20\d\d |no space left|quota exceeded|is full|disk full|out of memory|` +
+	`no such file or directory|read-only file system`)
 
 // RestoreTest tests a dump of size bytes by loading it into a new, empty server, and returns the number of tables. It
 // uses the installed binaries in a sandbox, or the server's container image with networking disabled, and loads nothing
@@ -65,9 +71,15 @@ func (s Server) RestoreTest(ctx context.Context, dump io.Reader, size int64) (ta
 
 	// The script reads the dump. It prints the number of tables, or "refused:" and the server's error.
 	out, err := output(ctx, runAs, dump, args...)
-	if why, ok := strings.CutPrefix(out, "refused:"); ok {
+	why, refused := strings.CutPrefix(out, "refused:")
+	switch {
+	case refused && why == "":
+		return 0, errors.New("the client of the temporary server has failed without an SQL error")
+	case refused && notTheDump.MatchString(why):
+		return 0, fmt.Errorf("the temporary server has failed:%s", why)
+	case refused:
 		return 0, fmt.Errorf("%w:%s", ErrRefused, why)
-	} else if err != nil {
+	case err != nil:
 		return 0, err
 	}
 	return strconv.Atoi(out)
