@@ -75,8 +75,9 @@ func (a *App) LoadDump(
 	a.note("Checking and loading %s.", what)
 	err = server.Load(ctx, dump)
 	if errors.Is(err, apps.ErrUnrestricted) {
+		printDump := action.PrintFileOf.For(config.FolderName(path), part.Backup.ID).With(h.Options()...)
 		return errhint.Advise(err, advice.Do("Nothing was changed. If you trust the database's users, pass it to psql yourself",
-			action.PipeFileOf.For(config.FolderName(path), part.Backup.ID, "psql")))
+			action.Shell(printDump.String()+" | "+server.ClientLine())))
 	}
 	if errors.Is(err, apps.ErrPartlyLoaded) {
 		// Warn directly instead of attaching a hint, because an interruption replaces the error.

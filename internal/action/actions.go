@@ -48,7 +48,7 @@ var (
 	RestoreExact   = Action{usage: "coffer restore PATH --at ID --exact"}
 	PrintFile      = Action{usage: "coffer restore PATH --to -"}
 	PipeFile       = Action{usage: "coffer restore PATH --to - | PROGRAM"}
-	PipeFileOf     = Action{usage: "coffer restore PATH --at ID --to - | PROGRAM"}
+	PrintFileOf    = Action{usage: "coffer restore PATH --at ID --to -"}
 	UndoRestore    = Action{usage: "coffer restore --undo"}
 	ForceUndo      = Action{usage: "coffer restore --undo --force"}
 	LoadDump       = Action{usage: "coffer load PATH"}

@@ -96,11 +96,16 @@ func prepare(ctx context.Context, username string, args []string) (*exec.Cmd, er
 
 	var env []string // nil: that of this process
 	if username != "" {
-		// Without setsid, this user could take over the command, and type into root's terminal.
-		args = append([]string{"setsid", "-w", "runuser", "-u", username, "--"}, args...)
+		args = asUser(username, args)
 		env = []string{"PATH=" + os.Getenv("PATH")} // this process may have access keys in its environment
 	}
 	return stoppable(ctx, args, env)
+}
+
+// asUser returns the arguments with which root runs args as another user.
+func asUser(username string, args []string) []string {
+	// Without setsid, this user could take over the command, and type into root's terminal.
+	return append([]string{"setsid", "-w", "runuser", "-u", username, "--"}, args...)
 }
 
 // prepareUnit returns a command that runs args as the given user in a transient systemd unit, using systemd-run.

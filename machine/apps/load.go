@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -86,6 +87,24 @@ func (s Server) Load(ctx context.Context, dump *io.SectionReader) error {
 		return fmt.Errorf("%w: %s", ErrPartlyLoaded, cmp.Or(serverError.FindString(err.Error()), err.Error()))
 	}
 	return nil
+}
+
+// ClientLine returns a shell command that passes its standard input to the server, as the user who dumps it. Unlike
+// [Server.Load], it does not confine psql.
+func (s Server) ClientLine() string {
+	// The line is shown to the user, who may have added a password to the settings.
+	if strings.Contains(s.variables, "PGPASSWORD") {
+		return "psql"
+	}
+
+	args := s.command(s.client)
+	if s.runAs != "" && os.Geteuid() == 0 {
+		args = asUser(s.runAs, args)
+	}
+	for i, arg := range args {
+		args[i] = human.ShellWord(arg)
+	}
+	return strings.Join(args, " ")
 }
 
 // restrictedHeader begins a dump that turns off psql's own commands. They stay off until a line repeats the random key

@@ -33,3 +33,9 @@ func TestCutDumpIsNotLoaded(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestClientLineHasNoPassword(t *testing.T) {
+	if line := (Server{Kind: kinds[0], variables: "PGPASSWORD=secret "}).ClientLine(); strings.Contains(line, "secret") {
+		t.Error(line)
+	}
+}

@@ -68,4 +68,12 @@ func TestHostileDumpIsConfined(t *testing.T) {
 	if err := load(t, server, old); !errors.Is(err, ErrUnrestricted) {
 		t.Errorf("loading the dump of an old pg_dumpall: %v", err)
 	}
+
+	// The command that coffer then suggests reaches this server, and does not run psql as root.
+	m.Write("old.sql", "\\! id -un >"+dir+"/user\ncreate role from_old_dump;\n")
+	m.Sh(server.ClientLine() + " <old.sql")
+	got, err = server.query(t.Context(), "select count(*) from pg_roles where rolname = 'from_old_dump';")
+	if user := m.Sh("cat server/user"); got != "1" || user != "postgres\n" || err != nil {
+		t.Errorf("the suggested command ran as %q and created %s roles: %v", user, got, err)
+	}
 }
