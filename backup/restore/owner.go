@@ -99,6 +99,13 @@ func (m *idMap) find(id uint32) uint32 {
 	return here
 }
 
+// isFormerID reports whether the account whose local ID is now had the ID old in the snapshot, and no local account
+// has that ID. Such an ID remains on a disk from the old machine, and in the volumes of containers.
+func (m *idMap) isFormerID(old, now uint32) bool {
+	here, ok := m.known[old]
+	return ok && here == now && m.name(old) == ""
+}
+
 // reportNotApplied warns that some attributes of e could not be set. Ownership failures are collected and reported
 // once per owner, or a non-root user would get a warning for every file of their former account.
 func (r *restorer) reportNotApplied(path string, e *tree.Entry, err error) {

@@ -85,7 +85,10 @@ func (r *restorer) checkOwner(d *osfs.Dir, uid uint32) error {
 	}
 
 	// In a user namespace, root has no special rights in a directory whose owner is hidden.
-	if now.UID == 0 || now.UID == uid || now.UID == osfs.UnknownID || now.UID == r.ownerAfterRestore(d, uid) {
+	if now.UID == 0 || now.UID == uid || now.UID == osfs.UnknownID {
+		return nil
+	}
+	if r.owners.users.isFormerID(now.UID, uid) || now.UID == r.ownerAfterRestore(d, uid) {
 		return nil
 	}
 	return fmt.Errorf("it belongs to the user %s, who could read and replace files that are not theirs: "+

@@ -306,3 +306,32 @@ func TestRootRestoresToDiskWithoutOwners(t *testing.T) {
 		}
 	}
 }
+
+// After a reinstallation, the files on a data disk still have the ID that their owner had on the old machine.
+func TestRootRestoresOverFormerID(t *testing.T) {
+	f, _ := newBensFixture(t)
+	testuser.Shell(t, f.dir, "mkdir sub; echo text >sub/file; chown -R 54321 sub")
+	f.backup()
+	f.saved.Users = map[uint32]string{54321: "daemon"}
+	f.restore()
+	testuser.Shell(t, f.dir, "for p in . sub sub/file; do test $(stat -c %U $p) = daemon || exit; done")
+}
+
+// A file that root replaces because of its owner needs as much space as a modified one.
+func TestPreviewReportsWrongOwner(t *testing.T) {
+	f, _ := newBensFixture(t)
+	testuser.Shell(t, f.dir, "echo text >diary; chown 54321 diary")
+	f.backup()
+	testuser.Shell(t, f.dir, "chown 0 diary; chmod 644 shadow")
+
+	var got []Difference
+	collect := func(d Difference) { got = append(got, d) }
+	_, err := Preview(t.Context(), f.st, Snapshot{Root: &f.saved.Root}, Options{To: f.dir}, collect)
+	must(t, err)
+	if len(got) != 1 || got[0].Kind != WrongOwner || got[0].Name != "diary" || got[0].Size != 5 {
+		t.Errorf("got %+v", got)
+	}
+	if rep := f.restore(); len(rep.Replaced) != 1 {
+		t.Errorf("replaced: %v", rep.Replaced)
+	}
+}

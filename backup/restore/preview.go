@@ -24,6 +24,7 @@ const (
 	Modified                   // the content or type differs, so a restore replaces the file
 	Extra                      // only the destination has the file, so [Options.Exact] moves it to Replaced
 	Incomplete                 // an interrupted restore has created the directory, and the next one sets its attributes
+	WrongOwner                 // the content is the same, but root replaces the file in order to change its owner
 )
 
 // Difference is a file that a restore would create, replace or move. A directory is represented by the files in it,
@@ -69,8 +70,8 @@ type place struct {
 }
 
 // Preview calls visit for each file that [Run] would create, replace or move with the same arguments, and returns the
-// files that it could not compare. Differences in attributes are not reported. Preview changes nothing, although it
-// may create a temporary file to find out which names the file system allows.
+// files that it could not compare. Differences in attributes are not reported, except for [WrongOwner]. Preview changes
+// nothing, although it may create a temporary file to find out which names and owners the file system allows.
 //
 // Like a backup, Preview assumes that a file is unchanged if its inode, size, mtime and ctime all match the snapshot.
 // Otherwise, if the size matches, Preview compares the content, because ransomware may preserve both the size and the
@@ -86,6 +87,7 @@ func Preview(
 	}
 
 	r := &restorer{store: st, saved: &s, options: &o, ctx: ctx, rules: ignore.New(o.Exclude)}
+	r.owners = newOwners(s.Users, s.Groups)
 	r.findOwn()
 	p := previewer{restorer: r, visit: visit}
 	top, err := p.openTop()
@@ -247,7 +249,12 @@ func (p previewer) compare(d place, e *tree.Entry, name string, siblings []tree.
 		p.visit(diff)
 	case err != nil:
 		p.log.Failed(diff.Path, err)
-	case !p.isOwn(&old) && !p.isUnchanged(d, *e, &old):
+	case p.isOwn(&old):
+	case !p.isUnchanged(d, *e, &old):
+		diff.OldSize = old.Size
+		p.visit(diff)
+	case e.Type == tree.File && !p.hasOwner(d.outDir, &old, p.owners.users.find(e.UID)):
+		diff.Kind = WrongOwner
 		diff.OldSize = old.Size
 		p.visit(diff)
 	}

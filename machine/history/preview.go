@@ -208,6 +208,9 @@ func (s *survey) addPart(ctx context.Context, p Part, r restore.Options, o Resto
 	s.wanted[p.Path] = wanted
 
 	failed, err := p.Repo().Preview(ctx, p.Backup, r, func(d restore.Difference) {
+		if o.Missing && d.Kind == restore.WrongOwner {
+			return
+		}
 		s.count(d)
 		for _, program := range users[d.Path] {
 			s.InUse = addInUse(s.InUse, InUse{Program: program, File: path.Base(d.Path)})
@@ -234,7 +237,7 @@ func (s *survey) count(d restore.Difference) {
 		// Only its attributes will change.
 	case d.Kind == restore.Extra:
 		s.Extra.add(d.Path, d.OldSize)
-	case d.Kind == restore.Modified:
+	case d.Kind == restore.Modified || d.Kind == restore.WrongOwner:
 		s.Differing.add(d.Path, d.Size)
 	case d.Conflict.Kind == "":
 		s.Missing.add(d.Path, d.Size)
