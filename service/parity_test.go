@@ -36,7 +36,6 @@ func TestRegularCheckHealsDisk(t *testing.T) {
 	// The daily task finds the objects even if the service has restarted meanwhile.
 	m, err = machine.Open(c.Path("coffer.toml"), machine.Options{Service: true})
 	must(t, err)
-	target = m.Targets()[0]
 	_, err = daemontest.RunTask(t.Context(), m, "prune", "disk", maintenance.Part{})
 	must(t, err)
 	if found := new(checkup.Monitor).Problems(m); len(found) > 0 {
