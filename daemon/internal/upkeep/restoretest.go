@@ -86,6 +86,7 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 	files := 0
 	bad := 0
 	var dumps problem.List
+	var refused error
 	for _, folder := range k.Folders {
 		s := newest[folder.Name]
 		if s == nil {
@@ -99,7 +100,10 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 		bad += wrong
 
 		if server, ok := apps.Of(folder); ok && !folder.Unapproved && s.IsStream() {
-			if err := testDump(ctx, repo, s, server, &dumps); err != nil {
+			// Any database user can make a dump fail, which must not keep the other folders from being tested.
+			if err := testDump(ctx, repo, s, server, &dumps); errors.Is(err, apps.ErrRefused) {
+				refused = cmp.Or(refused, err)
+			} else if err != nil {
 				return Result{}, err
 			}
 		}
@@ -108,6 +112,9 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 	if bad > 0 {
 		return Result{}, damage(fmt.Errorf("%d of %d files failed the restore test", bad, files),
 			advice.Do("Run a full check", action.Check))
+	}
+	if refused != nil {
+		return Result{}, refused
 	}
 	text := fmt.Sprintf("Restore test: %d of %s verified", files, human.Count(files, "file"))
 	return Result{Text: text, Dumps: dumps}, nil

@@ -70,7 +70,7 @@ func TestRestoreTestWithCacheOnExFAT(t *testing.T) {
 	need.FUSE(t)
 	m := testuser.New(t)
 	m.Sh("mkdir cache; mount.exfat-fuse " + m.Loop("16M", "mkfs.exfat") + " cache >/dev/null 2>&1")
-	defer m.Sh("umount cache")
+	defer m.Sh("umount -l cache") // a process that another test is starting may hold a descriptor
 
 	h := newHome(t)
 	h.c.CacheDir = m.Path("cache")
