@@ -54,7 +54,7 @@ func testRemoteEndpoint(t *testing.T, target, dir string, env ...string) {
 	must(t, errors.Join(err, c.RemoveObject(ctx, "films", "2025/old", minio.RemoveObjectOptions{})))
 
 	service.Kill()
-	m.Sh("rm -r .local/state/coffer/s3 .local/state/coffer/targets/*/staging")
+	m.Sh("rm -r .local/state/coffer/s3; rm -rf .local/state/coffer/targets/*/staging") // buckets need no staging
 	_, c = m.serveS3("films")
 	wantObject(t, c, "films", "2026/holiday", film)
 	wantObject(t, c, "films", "2026/notes", "second")
