@@ -16,6 +16,10 @@ func TestOtherS3Servers(t *testing.T) {
 	t.Run("SeaweedFS", func(t *testing.T) { testS3Server(t, testseaweed.Start(t)) })
 	t.Run("Garage", func(t *testing.T) {
 		server, admin := testgarage.Start(t)
+
+		// A bucket that a client creates has no global name, by which to set its quota.
+		admin("bucket", "create", "backups")
+		admin("bucket", "allow", "--read", "--write", "backups", "--key", server.Access)
 		m := testS3Server(t, server)
 
 		// A quota is a full target, which still takes the small files.
