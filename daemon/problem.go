@@ -59,6 +59,13 @@ func (d *Daemon) problems(st *Status) problem.List {
 
 // allProblems merges the problems that the results of backups and tasks reveal with the others, and ranks them.
 func allProblems(st *Status, others problem.List) problem.List {
+	// The backups of a folder that awaits approval fail for that reason alone, which is on the list already.
+	for _, p := range others {
+		if p.Kind == problem.Unapproved {
+			st = withoutBackupsOf(st, p.Folder)
+		}
+	}
+
 	var found problem.List
 	for _, p := range scheduleProblems(st, st.now.Round(0)) {
 		// Both the task that found damage and the repository record it.
@@ -72,6 +79,17 @@ func allProblems(st *Status, others problem.List) problem.List {
 		found = append(found, p)
 	}
 	return append(found, others...).Ranked()
+}
+
+// withoutBackupsOf returns a copy of st in which the targets have no record of the folder.
+func withoutBackupsOf(st *Status, folder string) *Status {
+	without := *st
+	without.Targets = slices.Clone(st.Targets)
+	for i := range without.Targets {
+		t := &without.Targets[i]
+		t.Backups = slices.DeleteFunc(slices.Clone(t.Backups), func(b BackupStatus) bool { return b.Folder == folder })
+	}
+	return &without
 }
 
 // scheduleProblems returns the problems that the results of backups and tasks reveal.

@@ -32,6 +32,23 @@ func TestOneDiskFull(t *testing.T) {
 	}
 }
 
+// A folder that awaits approval is one problem, whether or not other folders reach the target.
+func TestUnapprovedFolderIsOneProblem(t *testing.T) {
+	now := time.Now()
+	dump := BackupStatus{Folder: "dump", Failures: 1}
+	for _, backups := range [][]BackupStatus{{dump}, {dump, {Folder: "notes", Saved: now}}} {
+		st := &Status{
+			Folders: []FolderStatus{{Name: "dump"}},
+			Targets: []TargetStatus{{Name: "Backup", Here: true, Backups: backups}},
+			now:     now,
+		}
+		got := allProblems(st, problem.List{{Kind: problem.Unapproved, Folder: "dump"}})
+		if len(got) != 1 || got[0].Kind != problem.Unapproved {
+			t.Errorf("with %d folders, the problems are %+v", len(backups), got)
+		}
+	}
+}
+
 // A problem such as the yearly call to the heirs gets one message at once, and the next one after Rarely.
 func TestRareReminder(t *testing.T) {
 	const day = 24 * time.Hour

@@ -15,6 +15,7 @@ const (
 	Database       Kind = "database"        // a database server or an application is not backed up in a usable form
 	Dump           Kind = "dump"            // the restore test could not try a database dump
 	CommandFailed  Kind = "command"         // a command that belongs to a backup fails
+	Unapproved     Kind = "unapproved"      // the commands of a source have not been approved after a theft
 	Share          Kind = "share"           // a share inside a folder is not backed up
 	LeftOut        Kind = "left out"        // a linked folder, an encrypted folder or cloud-only files need a decision
 	Watch          Kind = "watch"           // changes are found only by the regular scans

@@ -21,17 +21,16 @@ import (
 
 // The kinds of problems that only this package reports.
 const (
-	KindBucket     problem.Kind = "bucket"     // a bucket's lifecycle rules waste space or endanger backups
-	KindDiffered   problem.Kind = "differed"   // a file has changed but kept its size and timestamp
-	KindDisk       problem.Kind = "disk"       // a target's disk is a poor place for backups
-	KindLock       problem.Kind = "lock"       // backups are not locked against deletion
-	KindObsolete   problem.Kind = "obsolete"   // a setting no longer exists
-	KindReread     problem.Kind = "reread"     // rereading all unchanged files takes too long
-	KindSecrets    problem.Kind = "secrets"    // others can access a secret file
-	KindSpace      problem.Kind = "disk space" // there is little room for coffer's state or cache
-	KindSwap       problem.Kind = "swap"       // swap may not be encrypted
-	KindTarget     problem.Kind = "target"     // a test write to a target has failed, or its clock is wrong
-	KindUnapproved problem.Kind = "unapproved" // the commands of a source have not been approved after a theft
+	KindBucket   problem.Kind = "bucket"     // a bucket's lifecycle rules waste space or endanger backups
+	KindDiffered problem.Kind = "differed"   // a file has changed but kept its size and timestamp
+	KindDisk     problem.Kind = "disk"       // a target's disk is a poor place for backups
+	KindLock     problem.Kind = "lock"       // backups are not locked against deletion
+	KindObsolete problem.Kind = "obsolete"   // a setting no longer exists
+	KindReread   problem.Kind = "reread"     // rereading all unchanged files takes too long
+	KindSecrets  problem.Kind = "secrets"    // others can access a secret file
+	KindSpace    problem.Kind = "disk space" // there is little room for coffer's state or cache
+	KindSwap     problem.Kind = "swap"       // swap may not be encrypted
+	KindTarget   problem.Kind = "target"     // a test write to a target has failed, or its clock is wrong
 )
 
 // checks lists every check of the machine. To add one, add an entry here and write its function below. The status, the
@@ -185,7 +184,7 @@ func Omissions(m *machine.Machine, folders []config.Folder) (found problem.List)
 func Unapproved(m *machine.Machine) (found problem.List) {
 	for _, f := range m.Settings.Folders {
 		if err := f.CheckApproved(); err != nil {
-			found.Fail(KindUnapproved, err, errhint.Of(err))
+			found.Fail(problem.Unapproved, err, errhint.Of(err))
 			found[len(found)-1].Folder = f.Name
 		}
 	}
