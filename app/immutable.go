@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -138,7 +139,12 @@ func (a *App) lockAll(ctx context.Context, t *machine.Target) error {
 	until, err := t.Immutability().Renew(ctx)
 	if err != nil {
 		err = fmt.Errorf("not all backups are locked: %w", t.Explain(err))
-		return errhint.Do(err, "Try again", action.LockTarget.For(t.Name, strconv.Itoa(t.Lock.Days)))
+		if errors.Is(err, snapshot.ErrRollback) {
+			return err // trying again does not help, and this error has its own advice
+		}
+		return errhint.Do(err,
+			"Check that the access key has s3:ListBucketVersions, s3:GetObjectRetention and s3:PutObjectRetention. Then try again",
+			action.LockTarget.For(t.Name, strconv.Itoa(t.Lock.Days)))
 	}
 	a.Done("The backups on %q are locked until %s. The service renews the lock as long as it keeps them.",
 		t.Name, human.Day(until, time.Now()))

@@ -4,6 +4,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"strings"
 	"testing"
 	"time"
@@ -78,5 +79,26 @@ func TestRenewLocks(t *testing.T) {
 	}
 	if got := locked(store.PackDir); len(got) != len(packs)-1 || !b.needed(packs[0]) {
 		t.Errorf("after the attack, %d visible packs are locked, and the hidden one: %t", len(got), b.needed(packs[0]))
+	}
+}
+
+// An attacker hides a snapshot, perhaps with everything that it needs. No date can then be confirmed.
+func TestRenewLocksOfHiddenSnapshot(t *testing.T) {
+	f := newFixture(t)
+	f.write("letter", []byte("dear"))
+	f.backup()
+	b := &lockingBackend{Backend: f.backend}
+	f.conf.Backend = b
+	all, err := f.reopen().Snapshots(t.Context())
+	must(t, err)
+
+	hidden := store.SnapshotDir + all[0].Name.String()
+	must(t, f.backend.Delete(t.Context(), hidden))
+	until, err := f.repo.RenewLocks(t.Context())
+	if !errors.Is(err, snapshot.ErrRollback) || !until.IsZero() {
+		t.Errorf("the renewal returns %v, %v", until, err)
+	}
+	if !b.needed(hidden) {
+		t.Error("the hidden snapshot is not locked")
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"coffer/backup/internal/pack"
 	"coffer/backup/internal/store"
+	"coffer/backup/snapshot"
 	"coffer/upstream"
 )
 
@@ -23,6 +24,9 @@ import (
 //
 // Packs and snapshots marked for deletion are skipped. The tombstones themselves are locked, because removing one
 // would make its packs valid again.
+//
+// If snapshots have disappeared, it renews what it can and returns [snapshot.ErrRollback]. An attacker may have hidden
+// their indexes and packs as well, so no date is known to hold for them.
 func (m *Maintainer) RenewLocks(ctx context.Context) (time.Time, error) {
 	backend := m.chunkStore.Backend()
 	locker := backend.Locker()
@@ -31,8 +35,14 @@ func (m *Maintainer) RenewLocks(ctx context.Context) (time.Time, error) {
 	}
 
 	// An attacker can provoke errors here, so they must not prevent the renewal of whatever is known to be needed.
-	tombstoneErr := m.catalog.NoteTombstones(ctx)
+	snapshots, snapshotErr := m.catalog.Listing(ctx)
 	objects, indexErr := m.indexedPacks(ctx)
+	if snapshotErr == nil {
+		for _, missing := range snapshots.Missing {
+			objects[store.SnapshotDir+missing.Name.String()] = true
+			snapshotErr = snapshot.ErrRollback
+		}
+	}
 	listErr := backend.List(ctx, "", "", func(info upstream.Info) error {
 		objects[info.Name] = true
 		return nil
@@ -43,7 +53,7 @@ func (m *Maintainer) RenewLocks(ctx context.Context) (time.Time, error) {
 		removed := err == nil && m.chunkStore.Removed(name)
 		return objects[object] && !removed
 	})
-	if err := cmp.Or(err, tombstoneErr, indexErr, listErr); err != nil {
+	if err := cmp.Or(err, snapshotErr, indexErr, listErr); err != nil {
 		return time.Time{}, fmt.Errorf("renewing locks: %w", err)
 	}
 	return until, nil
