@@ -70,6 +70,7 @@ func (im Immutability) MayDelete(ctx context.Context) (bool, error) {
 
 // ConfirmedLock is the result of the last complete renewal of a target's object locks.
 type ConfirmedLock struct {
+	URL   string      `json:"url"`            // the bucket at that time; a copy elsewhere does not have its locks
 	Lock  config.Lock `json:"lock"`           // the setting at that time; the record says nothing about another one
 	Until int64       `json:"until,omitzero"` // the earliest end of a lock, in Unix time; 0: a version has no lock
 }
@@ -98,7 +99,7 @@ func (im Immutability) Renew(ctx context.Context) (time.Time, error) {
 		}
 	}
 
-	confirmed := ConfirmedLock{Lock: t.Lock}
+	confirmed := ConfirmedLock{URL: t.URL, Lock: t.Lock}
 	switch {
 	case failed == nil:
 		confirmed.Until = earliest.Unix()
@@ -109,11 +110,11 @@ func (im Immutability) Renew(ctx context.Context) (time.Time, error) {
 }
 
 // LockedUntil returns the earliest end of a lock that [Immutability.Renew] has confirmed, or the zero time if it found
-// a version that it could not lock. known is false if it has not completed with the current lock setting. The target is
-// not contacted.
+// a version that it could not lock. known is false if it has not completed with the current address and lock setting.
+// The target is not contacted.
 func (im Immutability) LockedUntil() (until time.Time, known bool) {
 	c := im.target.State().Confirmed
-	known = c.Lock.Mode != "" && c.Lock == im.target.Lock
+	known = c.Lock.Mode != "" && c.Lock == im.target.Lock && c.URL == im.target.URL
 	if !known || c.Until == 0 {
 		return time.Time{}, known
 	}
