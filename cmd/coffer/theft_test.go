@@ -12,6 +12,7 @@ import (
 	"coffer/internal/config"
 	"coffer/machine/history"
 	"coffer/test/need"
+	"coffer/test/testvault"
 )
 
 // backupIDs returns the IDs of all backups of p at a target.
@@ -102,6 +103,36 @@ func TestRewindUsesOnlyChosenTarget(t *testing.T) {
 	p.says("may be forged", exitOK, "history")
 	p.pastesHint(said)
 	p.hasFile("letter", "ransom")
+}
+
+// The vault names two targets, and the first one has a backdated forgery. The user says which one to trust.
+func TestRewindAsksWhichTargetToTrust(t *testing.T) {
+	need.Slow(t)
+	old, weak, safe := newComputer(t), newFolder(t, "weak"), newFolder(t, "safe")
+	old.write("letter", "dear")
+	card := old.setUp(testvault.New(t, 1), weak)
+	old.coffer(exitOK, "target", "add", safe)
+	old.coffer(exitOK, "backup")
+	show := hide(t, safe)
+	old.write("letter", "ransom")
+	old.coffer(exitTemporary, "backup")
+	show()
+	backdate(t, weak)
+	backdate(t, safe)
+
+	const password = "violet-umbrella-forty-two"
+	sc := script{
+		"Which backups can you trust?": clicks("safe"),
+		putBackNow:                     clicks("Yes"),
+		"Choose a password":            enters(password, password),
+		"":                             newNotepad(t).answers,
+	}
+	p := newPerson(t).withSystemd("")
+	run := p.flow(sc, "recover", "--rewind", "yesterday",
+		"--card", old.write("card", card), "--password-file", old.write("password", vaultPassword)).ends(t, exitIncomplete)
+	if p.Read("letter") != "dear" || !strings.Contains(run.words(), `"weak" has a backup`) {
+		t.Errorf("the letter is %q, and the user reads:\n%s", p.Read("letter"), run.words())
+	}
 }
 
 // The malware was there before the time that the user gives, so the settings contain its commands.
