@@ -56,7 +56,9 @@ Where should the backups go?`)
 	anna.shows(1, `! The service is not running, so new changes are not backed up.
   Start it: …
 
-  anna-backups  bucket`, "status")
+  ~  not backed up yet
+
+  anna-backups  bucket  nothing sent yet…`, "status")
 	service := anna.Start("cofferd")
 	anna.shows(0, `✓ Everything is backed up, ….
 
