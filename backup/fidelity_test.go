@@ -317,7 +317,9 @@ func TestDefaultFormat(t *testing.T) {
 	}
 	f.fill()
 	_, rep := f.backup()
-	if rep.Packs != 3 {
+
+	// The size of a pack follows the measured speed, which a busy machine lowers. Package store tests the exact sizes.
+	if rep.Packs < 3 || rep.Packs > 15 {
 		t.Errorf("%d packs for 60 MiB", rep.Packs)
 	}
 	must(t, f.backend.List(t.Context(), "packs/", "", func(i upstream.Info) error {
