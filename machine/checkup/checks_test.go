@@ -14,11 +14,33 @@ import (
 	"coffer/backup/maintenance"
 	"coffer/internal/config"
 	"coffer/internal/problem"
+	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/history"
+	"coffer/machine/setup"
+	"coffer/seal"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
+
+// machineWithNAS returns a machine that backs up dir/home to the targets "disk" and "nas", which are in dir.
+func machineWithNAS(t *testing.T) (m *machine.Machine, dir string) {
+	dir = t.TempDir()
+	testfiles.Write(t, dir, "home/letter", "Dear Anna,")
+	settings := &config.User{
+		StateDir: filepath.Join(dir, "state"),
+		CacheDir: filepath.Join(dir, "cache"),
+		Folders:  []config.Folder{{Path: filepath.Join(dir, "home")}},
+		Targets: []config.Target{
+			{Name: "disk", Path: filepath.Join(dir, "disk")},
+			{Name: "nas", Path: filepath.Join(dir, "nas")},
+		},
+	}
+	paper := keyring.Method{Kind: keyring.MethodPaper}
+	m, err := setup.Create(t.Context(), filepath.Join(dir, "coffer.toml"), settings, seal.NewKey(), paper)
+	testfiles.Must(t, err)
+	return m, dir
+}
 
 // home is a machine that backs up the folder "home" to the targets "disk" and "nas".
 type home struct {
@@ -267,7 +289,7 @@ func TestProblemsComeAndGo(t *testing.T) {
 			},
 			func(h *home) { testfiles.Must(h.t, h.Ring.DropNext()) },
 		},
-		"unapproved commands": {KindUnapproved, problem.Error,
+		"unapproved commands": {problem.Unapproved, problem.Error,
 			func(h *home) {
 				h.change(func(u *config.User) { u.Folders[0].Before, u.Folders[0].Unapproved = "true", true })
 			},

@@ -10,33 +10,12 @@ import (
 
 	"coffer/internal/config"
 	"coffer/internal/errhint"
-	"coffer/keyring"
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/machine/setup"
-	"coffer/seal"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
-
-// machineWithNAS returns a machine that backs up dir/home to the targets "disk" and "nas", which are in dir.
-func machineWithNAS(t *testing.T) (m *machine.Machine, dir string) {
-	dir = t.TempDir()
-	testfiles.Write(t, dir, "home/letter", "Dear Anna,")
-	settings := &config.User{
-		StateDir: filepath.Join(dir, "state"),
-		CacheDir: filepath.Join(dir, "cache"),
-		Folders:  []config.Folder{{Path: filepath.Join(dir, "home")}},
-		Targets: []config.Target{
-			{Name: "disk", Path: filepath.Join(dir, "disk")},
-			{Name: "nas", Path: filepath.Join(dir, "nas")},
-		},
-	}
-	paper := keyring.Method{Kind: keyring.MethodPaper}
-	m, err := setup.Create(t.Context(), filepath.Join(dir, "coffer.toml"), settings, seal.NewKey(), paper)
-	testfiles.Must(t, err)
-	return m, dir
-}
 
 // A NAS that hangs is a target, and is also mounted below the folder. Backup and restore work with the other target.
 func TestBackupAndRestoreNextToDeadShare(t *testing.T) {
