@@ -141,10 +141,16 @@ func currentMachines(all []policy.Backup) (current []*snapshot.Snapshot) {
 	})
 
 	for _, machine := range machines {
-		// An attacker with an old key could claim to be the successor.
 		replaces := func(other []policy.Backup) bool {
-			succeeds := last(other) != last(machine) && last(other).Continues(last(machine))
-			return succeeds && policy.NewestKey(other) <= policy.NewestKey(machine)
+			// An attacker with an old key could claim to be the successor.
+			keyLead := policy.NewestKey(machine) - policy.NewestKey(other)
+			if keyLead < 0 || !last(other).Continues(last(machine)) {
+				return false
+			}
+
+			// A renamed machine is listed under each of its names, and those continue each other.
+			same := last(machine).Continues(last(other))
+			return !same || keyLead > 0 || snapshot.OldestFirst(last(other), last(machine)) > 0
 		}
 		if !slices.ContainsFunc(machines, replaces) {
 			current = append(current, last(machine))

@@ -203,6 +203,24 @@ func TestOlderKeys(t *testing.T) {
 	}
 }
 
+func TestRenamedMachine(t *testing.T) {
+	repo, _ := newRepository(t, t.TempDir())
+	home := t.TempDir()
+	var all []policy.Backup
+	for _, host := range []string{"laptop", "desktop"} {
+		testfiles.Write(t, home, "letter", host)
+		s, _, err := repo.Backup(t.Context(), backup.BackupOptions{Source: "~", Path: home, Host: host})
+		testfiles.Must(t, err)
+		all = append(all, policy.Backup{Backup: choose.Backup{Snapshot: s, Top: s.Path, Repo: repo}})
+	}
+
+	var c contents
+	c.addMachines(t.Context(), all)
+	if len(c.saved) != 1 || c.saved[0].Host != "desktop" {
+		t.Errorf("got %+v, want the backup under the new name", c.saved)
+	}
+}
+
 // A thief with the old key can date a backup of an enclosing folder before the owner's last one. Its files must not be
 // mixed with the owner's.
 func TestForgedEnclosingFolder(t *testing.T) {
