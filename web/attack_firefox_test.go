@@ -53,6 +53,9 @@ func (f firefox) click(selector string) {
 	f.t.Helper()
 	element := fmt.Sprintf("document.querySelector(%q)", selector)
 	f.wait(element)
+
+	// The element moves when a style sheet arrives.
+	f.wait(`[...document.querySelectorAll("link[rel=stylesheet]")].every(link => link.sheet)`)
 	middle, err := f.tab.Evaluate(`{
 		const at = ` + element + `.getBoundingClientRect();
 		[at.x + at.width / 2, at.y + at.height / 2].map(Math.round).join(" ");
