@@ -271,7 +271,7 @@ func TestRewindWaitsForPrograms(t *testing.T) {
 	u.follows("Back to the timeline")
 	u.sees("<b>sleep</b> is using", `!value="exact"`)
 	u.rewinds(u.form("force"))
-	u.sees("Home is back as it was", "Close <b>sleep</b> now")
+	u.sees("Home is back as it was", "sleep still uses HOW TO DECRYPT.txt. Close it now")
 }
 
 // A page may stay open until its backup has expired. The rewind must then fail, and not take an earlier backup.
