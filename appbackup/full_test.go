@@ -4,6 +4,7 @@ package appbackup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -65,11 +66,22 @@ func TestPendingTakeoverYieldsToLaterPhone(t *testing.T) {
 	wantCode(t, p.say("tuesday"), ErrMoved)
 }
 
+// brimming is full to the last byte once it has refused a large object, as if the earlier ones had fitted exactly.
+type brimming struct{ *cloud }
+
+func (d brimming) Put(ctx context.Context, name string, data []byte) (string, error) {
+	id, err := d.cloud.Put(ctx, name, data)
+	if errors.Is(err, ErrFull) && len(data) > 1<<20 {
+		d.leaveRoom(0)
+	}
+	return id, err
+}
+
 func TestVideoHoldsNothingBack(t *testing.T) {
 	need.Slow(t)
 	withFakeClock(t, func(t *testing.T) {
 		drive := newCloud()
-		p, key := firstPhone(t, drive, nil)
+		p, key := firstPhone(t, brimming{drive}, nil)
 		drive.leaveRoom(6 << 20)
 		p.addFile("a/video", randomText(10<<20))
 

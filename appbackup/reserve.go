@@ -26,6 +26,9 @@ const (
 
 	// reservedExports is how many exports the reserve should hold, because freeing space takes up to three nights.
 	reservedExports = 4
+
+	// headroomPiece is the number of the piece that [driveBackend.holdHeadroom] adds.
+	headroomPiece = maxPieces
 )
 
 // reservePieces returns the sizes of the reserve's pieces for an export of the given size. All sizes are in bytes.
@@ -62,12 +65,36 @@ func (b *driveBackend) fillReserve(ctx context.Context, pieces []int64) error {
 	}
 
 	for _, n := range lacking {
-		zeros := strings.NewReader(strings.Repeat("\x00", int(pieces[n])))
-		if _, err := b.Put(ctx, b.pieceName(n), zeros, pieces[n], upstream.PutOptions{}); err != nil {
+		if err := b.putPiece(ctx, n, pieces[n]); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func (b *driveBackend) putPiece(ctx context.Context, n int, size int64) error {
+	zeros := strings.NewReader(strings.Repeat("\x00", int(size)))
+	_, err := b.Put(ctx, b.pieceName(n), zeros, size, upstream.PutOptions{})
+	return err
+}
+
+// holdHeadroom adds a piece to the reserve before an upload of the given number of bytes that may not fit. Such an
+// upload can fill the drive to the last byte, and its packs are deleted only three nights later. Until then, small
+// files go into the room that [driveBackend.releaseHeadroom] frees. The piece adds about 3% to the upload.
+func (b *driveBackend) holdHeadroom(ctx context.Context, uploadBytes int64) error {
+	size := min(uploadBytes/32, maxPieceBytes)
+	held, err := b.newest(ctx, b.pieceName(headroomPiece))
+	if err != nil && !errors.Is(err, upstream.ErrNotExist) {
+		return err
+	}
+	if held.Size >= size {
+		return nil
+	}
+	return b.putPiece(ctx, headroomPiece, size)
+}
+
+func (b *driveBackend) releaseHeadroom(ctx context.Context) error {
+	return b.Delete(ctx, b.pieceName(headroomPiece))
 }
 
 // usablePieces returns the existing pieces of the reserve that an upload may delete, the largest first.
@@ -77,7 +104,7 @@ func (b *driveBackend) usablePieces(ctx context.Context, o upstream.PutOptions) 
 		return nil, nil
 	}
 
-	for n := range maxPieces {
+	for n := range headroomPiece + 1 {
 		if n == 0 && !o.Reserve {
 			continue
 		}

@@ -74,7 +74,9 @@ func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 		const text = "the export is stored, but the drive is nearly full (files without room: %d): %w"
 		err = fmt.Errorf(text, len(u.deferred), err)
 	}
-	return u.last, cmp.Or(err, u.lacking)
+
+	// After a cancellation, the headroom stays for the run that continues the upload.
+	return u.last, cmp.Or(err, c.backend.releaseHeadroom(ctx), u.lacking)
 }
 
 // storeExport runs the first round. It includes a few new files, unless the drive is short of space.
@@ -155,6 +157,11 @@ func (u *upload) storeFiles(ctx context.Context) error {
 			size += u.deferred[queue[0]]
 		}
 
+		if room == unknownRoom {
+			if err := u.backend.holdHeadroom(ctx, size); err != nil {
+				return err
+			}
+		}
 		err = u.laterRound(ctx, batch)
 		if errors.Is(err, upstream.ErrFull) {
 			return cmp.Or(u.keepCheckpointed(ctx), err)
@@ -166,18 +173,24 @@ func (u *upload) storeFiles(ctx context.Context) error {
 	return nil
 }
 
-// roomForFiles returns how many bytes of files are worth trying. Without such a limit, a video that does not fit is
-// uploaded up to the end of the drive again every few days.
+// unknownRoom means that only an attempt can tell whether files fit.
+const unknownRoom = math.MaxInt64
+
+// roomForFiles returns how many bytes of files are worth trying, or unknownRoom. Without such a limit, a video that does
+// not fit is uploaded up to the end of the drive again every few days.
 func (u *upload) roomForFiles(ctx context.Context) (int64, error) {
-	// An interrupted upload needs less room than the size of its files, so only an attempt can tell whether it fits.
+	// An interrupted upload needs less room than the size of its files.
 	all, err := u.phoneSnapshots(ctx)
 	if err != nil || slices.ContainsFunc(all, u.isOwnCheckpoint) {
-		return math.MaxInt64, err
+		return unknownRoom, err
+	}
+	free, err := u.backend.Free(ctx)
+	if err != nil || free == math.MaxInt64 {
+		return unknownRoom, err
 	}
 
 	// The margin is for padding and metadata.
-	free, err := u.backend.Free(ctx)
-	return free - free/16 - firstPieceBytes, err
+	return free - free/16 - firstPieceBytes, nil
 }
 
 // laterRound stores the given deferred files, and those that the app has added since the first round.
