@@ -18,6 +18,7 @@ import (
 	"coffer/machine"
 	"coffer/machine/checkup"
 	"coffer/machine/history"
+	"coffer/machine/room"
 	"coffer/upstream"
 )
 
@@ -42,6 +43,9 @@ type Forgotten struct {
 	Deleted []history.Changed `json:"deleted"`
 	Kept    int               `json:"kept"`
 	Freed   int64             `json:"freed"` // bytes
+
+	// Loss is set if the retention policy would have kept some of the deleted backups.
+	Loss *room.Loss `json:"loss,omitempty"`
 }
 
 // Forget deletes snapshots from each selected target, or undeletes them with --undo. Snapshot IDs differ from target
@@ -51,11 +55,8 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 	if err != nil {
 		return nil, err
 	}
-	switch {
-	case f.OldKey && len(ids) > 0:
+	if f.OldKey && len(ids) > 0 {
 		return nil, Usagef("--old-key takes no IDs")
-	case f.OldKey && !f.Yes && !f.DryRun && !a.Interactive:
-		return nil, Usagef("missing --yes")
 	}
 
 	// Without IDs, --undo applies to the targets at which another machine has deleted backups.
@@ -71,7 +72,7 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 	var unknown, failed error
 	var without []string // targets that do not have these backups
 	for _, t := range targets {
-		result, err := a.forgetAt(ctx, m, t, ids, f)
+		result, err := a.forgetAt(ctx, t, ids, f)
 		switch {
 		case errors.Is(err, snapshot.ErrNoSnapshot):
 			unknown = err
@@ -85,6 +86,10 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 		default:
 			all = append(all, result)
 		}
+	}
+
+	if f.Undo {
+		a.relink(ctx, m)
 	}
 
 	switch {
@@ -105,9 +110,7 @@ func (a *App) Forget(ctx context.Context, m *machine.Machine, ids []string, f *F
 
 // forgetAt runs [App.Forget] on one target and reports the result. With --now, it also prunes and, if the target is
 // full, suggests further deletions.
-func (a *App) forgetAt(
-	ctx context.Context, m *machine.Machine, t *machine.Target, ids []string, f *ForgetOptions,
-) (r Forgotten, err error) {
+func (a *App) forgetAt(ctx context.Context, t *machine.Target, ids []string, f *ForgetOptions) (r Forgotten, err error) {
 	repos, err := t.Repositories().Writable(ctx)
 	if err != nil {
 		return r, err
@@ -119,13 +122,13 @@ func (a *App) forgetAt(
 	case len(ids) > 0:
 		// The IDs belong to one repository.
 		for _, repo := range repos {
-			if err = a.forgetIn(ctx, m, repo, ids, f, &r); !errors.Is(err, snapshot.ErrNoSnapshot) {
+			if err = a.forgetIn(ctx, t, repo, ids, f, &r); !errors.Is(err, snapshot.ErrNoSnapshot) {
 				break
 			}
 		}
 	default:
 		for _, repo := range repos {
-			err = errors.Join(err, a.excuseRetired(repo, a.forgetIn(ctx, m, repo, nil, f, &r)))
+			err = errors.Join(err, a.excuseRetired(repo, a.forgetIn(ctx, t, repo, nil, f, &r)))
 		}
 	}
 	r.Target = t.Name
@@ -142,7 +145,7 @@ func (a *App) forgetAt(
 	}
 
 	if f.FreeNow && !f.DryRun {
-		freed, err := a.pruneNow(ctx, t, repos)
+		freed, err := a.pruneNow(ctx, t, repos, maintenance.PruneOptions{})
 		r.Freed += freed.deleted
 		if _, renewErr := t.Immutability().Renew(ctx); renewErr != nil {
 			err = errors.Join(err, renewErr)
@@ -179,19 +182,29 @@ func (a *App) excuseRetired(repo *machine.Repository, err error) error {
 }
 
 // pruned counts the bytes of the packs that a prune has deleted, and of the copies that it had to make first.
-type pruned struct{ deleted, copied int64 }
+type pruned struct {
+	deleted, copied int64
+	unerased        bool // data of deleted snapshots may remain; see [maintenance.PruneOptions.Erase]
+}
 
 func (p pruned) gain() int64 { return p.deleted - p.copied }
 
-// pruneNow immediately frees the space of deleted snapshots in repos. It returns the bytes freed, even on error.
-func (a *App) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.Repository) (freed pruned, err error) {
+// pruneNow immediately frees the space of deleted snapshots in repos. It returns the bytes freed, even on error. Of
+// the options, only Erase is used.
+func (a *App) pruneNow(
+	ctx context.Context, t *machine.Target, repos []*machine.Repository, o maintenance.PruneOptions,
+) (freed pruned, err error) {
+	o.Now = true
+	o.SpareDeleted = true
 	for _, repo := range repos {
 		release, err := a.awaitMaintenanceLock(ctx, t.Machine)
 		if err != nil {
 			return freed, err
 		}
 		meter := a.meter(repo.Name)
-		report, err := repo.Prune(ctx, maintenance.PruneOptions{Now: true, SpareDeleted: true, Progress: meter.Update})
+		o.Progress = meter.Update
+		report, err := repo.Prune(ctx, o)
+		freed.unerased = freed.unerased || err != nil || report.Unerased > 0
 		t.Parity().Protect(ctx) // for the packs that the prune has written
 		meter.Stop()
 		release()
@@ -213,16 +226,15 @@ func (a *App) pruneNow(ctx context.Context, t *machine.Target, repos []*machine.
 	return freed, nil
 }
 
-// retention returns the options with which Forget applies m's retention policy. If the Keep field of the result is
-// empty, the caller must not expire any snapshots.
-func retention(ctx context.Context, m *machine.Machine, f *ForgetOptions) snapshot.ForgetOptions {
-	keep := machine.Keep(m.Settings.Keep)
-	return snapshot.ForgetOptions{Keep: keep, Host: f.From.Host, Pins: m.Pins(ctx), DryRun: f.DryRun}
+// retention returns the options for a dry run of m's retention policy on the snapshots of host, or on those of m if host
+// is empty. If the Keep field of the result is empty, no snapshot expires.
+func retention(ctx context.Context, m *machine.Machine, host string) snapshot.ForgetOptions {
+	return snapshot.ForgetOptions{Keep: machine.Keep(m.Settings.Keep), Host: host, Pins: m.Pins(ctx), DryRun: true}
 }
 
 // forgetIn deletes snapshots in one repository, or undeletes them with --undo, and adds the result to r.
 func (a *App) forgetIn(
-	ctx context.Context, m *machine.Machine, repo *machine.Repository, ids []string, f *ForgetOptions, r *Forgotten,
+	ctx context.Context, t *machine.Target, repo *machine.Repository, ids []string, f *ForgetOptions, r *Forgotten,
 ) error {
 	if f.Undo {
 		back, err := repo.Unforget(ctx, ids)
@@ -243,16 +255,34 @@ func (a *App) forgetIn(
 	}
 
 	// Without IDs, apply the retention policy. An empty policy keeps everything.
-	o := snapshot.ForgetOptions{IDs: ids, DryRun: f.DryRun}
+	o := snapshot.ForgetOptions{IDs: ids, DryRun: true}
 	if len(ids) == 0 {
-		if o = retention(ctx, m, f); o.Keep.Empty() {
+		if o = retention(ctx, t.Machine, f.From.Host); o.Keep.Empty() {
 			return nil
 		}
 	}
-
 	report, err := repo.Forget(ctx, o)
 	if err != nil {
 		return repo.Explain(err)
+	}
+
+	// Another machine's snapshots may be kept by its own policy, or by an alert there.
+	if len(ids) > 0 || f.From.Host != "" {
+		unexpired, err := withoutExpired(ctx, t.Machine, repo, report.Removed)
+		if err != nil {
+			return repo.Explain(err)
+		}
+		if len(unexpired) > 0 {
+			title := fmt.Sprintf("Delete %s from %q?", human.Count(len(report.Removed), "backup"), t.Name)
+			if r.Loss, err = a.confirmForget(ctx, t, title, unexpired, f); err != nil {
+				return err
+			}
+		}
+	}
+	if !f.DryRun {
+		if err := repo.Delete(ctx, report.Removed, func(*snapshot.Snapshot) bool { return true }); err != nil {
+			return repo.Explain(err)
+		}
 	}
 
 	r.Kept += len(report.Kept)
@@ -265,6 +295,32 @@ func (a *App) forgetIn(
 		r.Deleted = append(r.Deleted, history.Describe(s))
 	}
 	return nil
+}
+
+// withoutExpired returns those of the snapshots in repo that m's retention policy would not delete.
+func withoutExpired(
+	ctx context.Context, m *machine.Machine, repo *machine.Repository, all []*snapshot.Snapshot,
+) ([]*snapshot.Snapshot, error) {
+	o := retention(ctx, m, "")
+	if o.Keep.Empty() {
+		return all, nil
+	}
+	policy, err := repo.Forget(ctx, o)
+	return slices.DeleteFunc(slices.Clone(all), func(s *snapshot.Snapshot) bool {
+		return slices.ContainsFunc(policy.Removed, func(expired *snapshot.Snapshot) bool { return expired.ID == s.ID })
+	}), err
+}
+
+// confirmForget shows what t loses with the snapshots, and returns that loss. Unless this is a dry run, it fails
+// without the user's consent.
+func (a *App) confirmForget(
+	ctx context.Context, t *machine.Target, title string, snapshots []*snapshot.Snapshot, f *ForgetOptions,
+) (*room.Loss, error) {
+	loss, err := room.Lost(ctx, t, room.Deletion{Snapshots: snapshots})
+	if err != nil {
+		return nil, err
+	}
+	return &loss, a.confirmDeletion(ctx, f.Yes || f.DryRun, title, append(describeLoss(t.Name, loss), namesOf(snapshots)...))
 }
 
 // forgetOldKey deletes the snapshots on t that are encrypted with an old key and have been superseded by snapshots
@@ -280,9 +336,11 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 	if f.From.Host != "" {
 		count += fmt.Sprintf(" of %q", f.From.Host)
 	}
-	if old.Promised > 0 {
-		a.warn("%s with an old key may have the only copy of files that were changed or deleted recently.",
-			human.Count(old.Promised, "backup"))
+	if len(old.Replaced) > 0 {
+		title := fmt.Sprintf("Delete %s with an old key from %q?", count, t.Name)
+		if r.Loss, err = a.confirmForget(ctx, t, title, old.Replaced, f); err != nil {
+			return r, err
+		}
 	}
 	switch {
 	case len(old.Replaced)+len(old.Only)+old.Named+old.Pinned == 0 && f.From.Host == "":
@@ -292,13 +350,6 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 	case f.DryRun:
 		a.say("%s with an old key would be deleted from %q.", count, t.Name)
 	default:
-		if !f.Yes {
-			question := fmt.Sprintf("Delete %s with an old key from %q? "+
-				"Their older versions and deleted files will be lost.", count, t.Name)
-			if sure, err := a.sure(ctx, question); err != nil || !sure {
-				return r, err
-			}
-		}
 		if err := old.Forget(ctx); err != nil {
 			return r, err
 		}

@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
+	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -38,15 +40,16 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 	}
 	path = Absolute(path)
 	name := config.FolderName(path)
-	if !o.Yes && !a.Interactive {
-		return Usagef("missing --yes")
-	}
 	if source := room.SourceIn(m, path); source != "" {
 		return errhint.Do(Usagef("this would delete all backups of %s", source),
 			"If you want that, first stop backing it up", action.RemoveFolder.For(source))
 	}
 	targets, err := chosenTargets(m, o.Target)
 	if err != nil {
+		return err
+	}
+
+	if err := requireNoAlert(m); err != nil {
 		return err
 	}
 
@@ -58,11 +61,15 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 	if len(holders) == 0 {
 		return a.conclude("", "Nothing was removed.", gaps)
 	}
-	if !o.Yes {
-		if err := a.confirmPurge(ctx, m, path, where, &o); err != nil {
-			return err
-		}
+	others, err := otherNames(ctx, holders, path)
+	if err != nil {
+		return err
 	}
+	if err := a.confirmPurge(ctx, holders, path, where, &o); err != nil {
+		return err
+	}
+
+	// An alert may have been raised while the question was open.
 	if err := requireNoAlert(m); err != nil {
 		return err
 	}
@@ -81,12 +88,18 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 		return err
 	}
 
+	defer a.relink(ctx, m)
 	var purged []*machine.Target
 	for _, t := range holders {
 		a.working("Removing " + name)
-		if err := a.purgeAt(ctx, t, path); err != nil {
+		unerased, err := a.purgeAt(ctx, t, path)
+		if err != nil {
 			gaps = append(gaps, gapOf(report.Failed, fmt.Errorf("%q still holds data of %s: %w", t.Name, name, err)))
 			continue
+		}
+		if unerased {
+			text := fmt.Sprintf("%q no longer restores %s, but may still hold some of its encrypted data.", t.Name, name)
+			gaps = append(gaps, report.Gap{Kind: report.Failed, Text: text})
 		}
 		purged = append(purged, t)
 		gaps = append(gaps, retainedVersions(ctx, t, name)...)
@@ -95,6 +108,8 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 		gaps = append(gaps, savedAgain(ctx, targets, path)...)
 	}
 
+	gaps = append(gaps, a.reportOtherNames(others, o.Target)...)
+
 	// This comes last because it starts backups.
 	for _, t := range purged {
 		if err := a.useNewRoom(ctx, t); err != nil {
@@ -102,6 +117,61 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 		}
 	}
 	return a.conclude(fmt.Sprintf("%s was removed from %s.", name, where), name+" is not removed everywhere yet.", gaps)
+}
+
+// relink keeps the commands in the status working after snapshots have got new IDs.
+func (a *App) relink(ctx context.Context, m *machine.Machine) {
+	if err := m.Relink(ctx); err != nil {
+		a.warn("The commands in the status may name backups by their old IDs: %v", err)
+	}
+}
+
+// otherNames returns the sorted [room.OtherNames] of path on all the targets.
+func otherNames(ctx context.Context, targets []*machine.Target, path string) (all []string, err error) {
+	for _, t := range targets {
+		names, err := room.OtherNames(ctx, t, path)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, names...)
+	}
+	slices.Sort(all)
+	return slices.Compact(all), nil
+}
+
+// reportOtherNames tells the user under which paths the purged content still restores. A purge never removes them by
+// itself, because only the user knows whether a path is an earlier name of a secret or a copy that they want to keep.
+// The paths that no longer exist are easy to overlook, so they make the purge incomplete.
+func (a *App) reportOtherNames(paths []string, target string) []report.Gap {
+	const shown = 5
+	var existing, gone []string
+	for _, path := range paths {
+		if _, err := os.Lstat(path); err == nil {
+			existing = append(existing, path)
+		} else {
+			gone = append(gone, path)
+		}
+	}
+	describe := func(paths []string) string {
+		return human.Count(len(paths), "file") + ": " + examplesOf(paths[:min(len(paths), shown)], len(paths))
+	}
+
+	if len(existing) > 0 {
+		a.warn("The same content is still backed up in %s", describe(existing))
+	}
+	if len(gone) == 0 {
+		return nil
+	}
+
+	gap := report.Gap{Kind: report.Failed, Text: "The same content still restores under the earlier names of " + describe(gone)}
+	for _, path := range gone[:min(len(gone), shown)] {
+		purge := action.Purge.For(config.FolderName(path))
+		if target != "" {
+			purge = purge.With(action.Target(target))
+		}
+		gap.Hint = gap.Hint.Do("If that must go too", purge)
+	}
+	return []report.Gap{gap}
 }
 
 // awaitBackups waits for running backups to finish on the given targets. A running backup may have read a file before
@@ -179,15 +249,24 @@ func countOccurrences(ctx context.Context, t *machine.Target, path string) (n in
 			return 0, err
 		}
 		n += len(found)
+
+		// An interrupted purge has to be repeatable until the data is gone.
+		lingers, err := room.Lingers(ctx, repo, path)
+		if err != nil {
+			return 0, err
+		}
+		if lingers && !repo.ReadOnly && !repo.Store.Backend().ListsLate() {
+			n = max(n, 1)
+		}
 	}
 	return n, nil
 }
 
-// confirmPurge asks the user to confirm the removal of path from the backups. If the next backup would save path
-// again, it first offers to exclude path and stores the answer in o.Exclude.
-func (a *App) confirmPurge(ctx context.Context, m *machine.Machine, path, where string, o *PurgeOptions) (err error) {
+// confirmPurge shows what each target loses with path, and asks for confirmation unless o.Yes is set. If the next backup
+// would save path again, it first offers to exclude path and stores the answer in o.Exclude.
+func (a *App) confirmPurge(ctx context.Context, holders []*machine.Target, path, where string, o *PurgeOptions) (err error) {
 	name := config.FolderName(path)
-	if !o.Exclude && willBeBackedUp(m, path) {
+	if a.Interactive && !o.Yes && !o.Exclude && willBeBackedUp(holders[0].Machine, path) {
 		o.Exclude, err = a.yes(ctx, fmt.Sprintf("Leave %s out of future backups, too?\n"+
 			"This applies to all targets. Otherwise, the next backup will save it again.", name))
 		if err != nil {
@@ -195,13 +274,17 @@ func (a *App) confirmPurge(ctx context.Context, m *machine.Machine, path, where 
 		}
 	}
 
-	local := "The files on this computer stay as they are."
-	if _, err := os.Lstat(path); err != nil {
-		local = "It is no longer on this computer, so this may be its last copy."
+	var lines []string
+	for _, t := range holders {
+		loss, err := room.Lost(ctx, t, room.Deletion{Path: path})
+		if err != nil {
+			return err
+		}
+		lines = append(lines, describeLoss(t.Name, loss)...)
 	}
-	return a.confirmDeletion(ctx, fmt.Sprintf("Remove %s from %s?", name, where),
-		"All its versions there will be lost, even recent ones. "+local+
-			" These backups then count as stored today, so a recovery after a theft must not go back further.")
+	lines = append(lines, "This cannot be undone. "+
+		"These backups then count as stored today, so a recovery after a theft must not go back further.")
+	return a.confirmDeletion(ctx, o.Yes, fmt.Sprintf("Remove %s from %s?", name, where), lines)
 }
 
 func willBeBackedUp(m *machine.Machine, path string) bool {
@@ -234,40 +317,47 @@ func (a *App) excludePath(ctx context.Context, m *machine.Machine, path string) 
 	return a.ReloadService(ctx, m.Settings)
 }
 
-func (a *App) purgeAt(ctx context.Context, t *machine.Target, path string) error {
+// purgeAt removes path from the snapshots on t, and erases its data. unerased reports that some of the data may remain,
+// because t is a cloud drive or has no room to rewrite the packs that it shares with other files.
+func (a *App) purgeAt(ctx context.Context, t *machine.Target, path string) (unerased bool, err error) {
 	repos, err := t.Repositories().All(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
 
 	var freed int64
 	for _, repo := range repos {
 		left, err := room.Find(ctx, repo, path)
 		if err != nil {
-			return err
+			return false, err
 		}
 		if len(left) > 0 && repo.ReadOnly {
-			return errors.New("some backups use a key that is read-only on this computer")
+			return false, errors.New("some backups use a key that is read-only on this computer")
+		}
+		lingers, err := room.Lingers(ctx, repo, path)
+		if err != nil {
+			return false, err
 		}
 
 		// On a full target, each prune frees the space needed to rewrite the next snapshots.
-		for len(left) > 0 {
+		for again := len(left) > 0 || (lingers && !repo.ReadOnly); again; again = len(left) > 0 {
 			done, err := repo.Purge(ctx, left)
 			if err != nil && (done == 0 || !errors.Is(err, upstream.ErrFull)) {
-				return err
+				return false, err
 			}
 			left = left[done:]
 
-			more, err := a.pruneNow(ctx, t, []*machine.Repository{repo})
+			more, err := a.pruneNow(ctx, t, []*machine.Repository{repo}, maintenance.PruneOptions{Erase: true})
 			if err != nil && (len(left) == 0 || !errors.Is(err, upstream.ErrFull)) {
-				return err
+				return false, err
 			}
 			freed += more.gain()
+			unerased = unerased || more.unerased
 		}
 	}
 
 	a.say("%s", describeFreed(ctx, t, freed))
-	return nil
+	return unerased, nil
 }
 
 // retainedVersions returns a warning if t is a versioned or locked bucket, because purged data remains there until it

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -35,8 +36,12 @@ type RoomChoice struct {
 	Kind    room.Kind `json:"kind"`
 	Text    string    `json:"text"`
 	Bytes   int64     `json:"bytes"`   // about how much it frees
-	Warning string    `json:"warning"` // what is lost
 	Command string    `json:"command"` // carries it out
+
+	// Recommended choices come first, and keep every backup that the retention policy keeps.
+	Recommended bool       `json:"recommended"`
+	Warning     string     `json:"warning,omitempty"` // what is lost; only if it is not recommended
+	Loss        *room.Loss `json:"loss,omitempty"`    // likewise
 }
 
 // MakeRoom shows what takes up the space on a target and the ways to free some. In interactive mode, it also lets the
@@ -68,19 +73,27 @@ func (a *App) MakeRoom(ctx context.Context, m *machine.Machine, name string) (*R
 		result.Choices = append(result.Choices, describeChoice(t, c))
 	}
 
-	if len(survey.Choices) == 0 {
+	if len(survey.Choices) == 1 {
 		return result, errhint.Advise(fmt.Errorf("%q has no backups whose deletion would make room", t.Name),
-			advice.Say(summary).Do("Leave files out", action.Skip).Do("Or use a bigger disk", action.MoveTarget))
+			advice.Say(summary).Do("Use a bigger disk", action.MoveTarget).Do("Or leave files out", action.Skip))
 	}
 	if a.Interactive {
-		choose := func(ctx context.Context) error { return a.chooseRoom(ctx, t, summary, survey.Choices) }
-		return result, ask.Steps(ctx, ask.Step{Run: choose})
+		return result, a.offerRoom(ctx, t, summary, survey.Choices)
 	}
 
 	a.say("%s", summary)
-	for _, c := range result.Choices {
-		a.detail("%s: %s", human.Size(c.Bytes), c.Text)
-		a.detail("  ! %s", c.Warning)
+	for i, c := range result.Choices {
+		if !c.Recommended && result.Choices[i-1].Recommended {
+			a.say("You can also delete backups that coffer would keep:")
+		}
+		if c.Kind == room.Move {
+			a.detail("%s", c.Text)
+		} else {
+			a.detail("%s: %s", human.Size(c.Bytes), c.Text)
+		}
+		if c.Warning != "" {
+			a.detail("  ! %s", c.Warning)
+		}
 		a.detail("  %s", c.Command)
 	}
 	return result, nil
@@ -127,25 +140,35 @@ func (a *App) targetForRoom(ctx context.Context, m *machine.Machine, name string
 }
 
 func describeChoice(t *machine.Target, c room.Choice) RoomChoice {
-	d := RoomChoice{Kind: c.Kind, Bytes: c.Bytes}
+	d := RoomChoice{Kind: c.Kind, Bytes: c.Bytes, Recommended: c.Recommended()}
+	switch c.Kind {
+	case room.Move:
+		d.Text = "Move to a bigger disk, with all old versions"
+		d.Command = action.MoveTarget.For(t.Name).String()
+		return d
+	case room.Expired:
+		d.Text = "Free the space of deleted backups"
+		if len(c.Snapshots) > 0 {
+			d.Text = "Delete " + human.Count(len(c.Snapshots), "expired backup")
+		}
+		d.Command = action.FreeExpired.For(t.Name).String()
+		return d
+	}
+
+	d.Loss = &c.Loss
+	d.Warning = summarizeLoss(c.Loss)
 	if c.Kind == room.Path {
 		d.Text = fmt.Sprintf("Remove %s from the backups", config.FolderName(c.Path))
-		d.Warning = "All its versions on this target will be lost."
 		d.Command = action.Purge.For(config.FolderName(c.Path)).With(action.Target(t.Name)).String()
 		return d
 	}
 
 	args := []string{t.Name}
-	var tags []string
 	for _, s := range c.Snapshots {
 		args = append(args, s.ID)
-		tags = append(tags, s.Tags...)
 	}
 	d.Command = action.ForgetNow.For(args...).String()
-	d.Warning = "Files and versions that are in no other backup will be lost."
-	if c.Promised {
-		d.Warning = "This may be the only copy of files that were changed or deleted recently."
-	}
+	d.Warning = strings.Join(append([]string{d.Warning}, namesOf(c.Snapshots)...), " ")
 
 	n := len(c.Snapshots)
 	last := c.Snapshots[n-1]
@@ -154,13 +177,8 @@ func describeChoice(t *machine.Target, c room.Choice) RoomChoice {
 		computer = fmt.Sprintf("the replaced computer %q", last.Host)
 	}
 	switch c.Kind {
-	case room.Expired:
-		d.Text = "Delete " + human.Count(n, "expired backup")
 	case room.Hourly:
 		d.Text = "Delete " + human.Count(n, "hourly backup")
-		if t.Machine.Settings.Keep.Daily >= config.PromisedDays {
-			d.Warning = "Files and versions that existed for less than a day may be lost."
-		}
 	case room.Old:
 		d.Text = fmt.Sprintf("Delete %s older than %d days", human.Count(n, "backup"), config.PromisedDays)
 	case room.OldKey:
@@ -169,16 +187,23 @@ func describeChoice(t *machine.Target, c room.Choice) RoomChoice {
 		d.Text = fmt.Sprintf("Delete %s of %s", human.Count(n, "older backup"), computer)
 	case room.Machine:
 		d.Text = fmt.Sprintf("Delete %s of %s, including its last", human.Count(n, "backup"), computer)
-		d.Warning = "Files that existed only on that computer will be lost."
 	case room.Range:
 		d.Text = fmt.Sprintf("Delete %s of %s, %s", human.Count(n, "backup"), last.Source, periodOf(c.Snapshots))
 	}
-
-	if len(tags) > 0 {
-		slices.Sort(tags)
-		d.Warning += fmt.Sprintf(" You have named this to keep it: %s.", human.And(slices.Compact(tags)))
-	}
 	return d
+}
+
+// namesOf returns a sentence that lists the names which the user has given to the snapshots, or nothing.
+func namesOf(snapshots []*snapshot.Snapshot) []string {
+	var tags []string
+	for _, s := range snapshots {
+		tags = append(tags, s.Tags...)
+	}
+	if len(tags) == 0 {
+		return nil
+	}
+	slices.Sort(tags)
+	return []string{fmt.Sprintf("You have named this to keep it: %s.", human.And(slices.Compact(tags)))}
 }
 
 // periodOf describes the period that the snapshots span, as "from TIME to TIME". The snapshots must be sorted oldest
@@ -188,56 +213,79 @@ func periodOf(snapshots []*snapshot.Snapshot) string {
 	return "from " + strings.Join(slices.Compact(times), " to ")
 }
 
-// chooseRoom lets the user pick one of the choices, and carries it out after a confirmation.
-func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string, choices []room.Choice) error {
+// offerRoom lets the user pick one of the choices, and carries it out.
+func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, choices []room.Choice) error {
+	var chosen room.Choice
+	choose := func(ctx context.Context) (err error) {
+		chosen, err = a.chooseRoom(ctx, t, summary, choices)
+		switch {
+		case err != nil || chosen.Kind == room.Move:
+			return err
+		case chosen.Kind == room.Path:
+			err = a.Purge(ctx, t.Machine, chosen.Path, PurgeOptions{Target: t.Name})
+		default:
+			err = a.deleteForRoom(ctx, t, chosen)
+		}
+		if errors.Is(err, errDeclined) {
+			return ask.ErrBack
+		}
+		return err
+	}
+	if err := ask.Steps(ctx, ask.Step{Run: choose}); err != nil {
+		return err
+	}
+
+	// A move has steps of its own.
+	if chosen.Kind == room.Move {
+		return a.MoveTarget(ctx, t.Machine, MoveOptions{From: t.Name})
+	}
+	a.next(advice.Do("If you need more", action.MakeRoom.For(t.Name)))
+	return nil
+}
+
+func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string, choices []room.Choice) (room.Choice, error) {
 	var shown []ask.Choice
 	for i, c := range choices {
 		d := describeChoice(t, c)
-		detail := fmt.Sprintf("Frees about %s. %s", human.Size(d.Bytes), d.Warning)
-		shown = append(shown, ask.Choice{Value: strconv.Itoa(i), Name: d.Text, Detail: detail, Icon: "trash"})
+		choice := ask.Choice{Value: strconv.Itoa(i), Name: d.Text, Icon: "trash"}
+		choice.Detail = strings.TrimSpace(fmt.Sprintf("Frees about %s. %s", human.Size(d.Bytes), d.Warning))
+		if c.Kind == room.Move {
+			choice.Detail = "Nothing is deleted."
+			choice.Icon = "disk"
+		}
+		if c.Loss.Any() {
+			choice.Warning = "loses files"
+		}
+		shown = append(shown, choice)
 	}
-	value, err := a.pick(ctx, "Make room", summary+" Nothing is deleted until you confirm.", shown...)
+
+	value, err := a.pick(ctx, "Make room", summary+" Only expired backups are deleted without another question.", shown...)
 	if err != nil {
-		return err
+		return room.Choice{}, err
 	}
 	i := slices.IndexFunc(shown, func(c ask.Choice) bool { return c.Value == value })
 	if i < 0 {
-		return fmt.Errorf("%q is not one of the choices", value)
+		return room.Choice{}, fmt.Errorf("%q is not one of the choices", value)
 	}
-
-	c := choices[i]
-	if c.Kind == room.Path {
-		err = a.Purge(ctx, t.Machine, c.Path, PurgeOptions{Target: t.Name})
-	} else {
-		err = a.deleteForRoom(ctx, t, c)
-	}
-	if errors.Is(err, errDeclined) {
-		return ask.ErrBack
-	}
-	if err == nil {
-		a.next(advice.Do("If you need more", action.MakeRoom.For(t.Name)))
-	}
-	return err
-}
-
-var errDeclined = errhint.Reword(context.Canceled, "nothing was deleted")
-
-// confirmDeletion returns errDeclined unless the user agrees.
-func (a *App) confirmDeletion(ctx context.Context, title, text string) error {
-	sure, err := a.sure(ctx, title+"\n"+text+" This cannot be undone.")
-	if err == nil && !sure {
-		return errDeclined
-	}
-	return err
+	return choices[i], nil
 }
 
 // deleteForRoom deletes exactly the snapshots that the user has been shown, and frees their space.
 func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choice) error {
-	d := describeChoice(t, c)
-	text := fmt.Sprintf("This deletes backups %s on %q and frees about %s. %s",
-		periodOf(c.Snapshots), t.Name, human.Size(c.Bytes), d.Warning)
-	if err := a.confirmDeletion(ctx, d.Text+"?", text); err != nil {
-		return err
+	if !c.Recommended() {
+		// The files may have changed while the choices were on the screen.
+		loss, err := room.Lost(ctx, t, c.Deletion)
+		if err != nil {
+			return err
+		}
+
+		effect := fmt.Sprintf("This deletes backups %s and frees about %s. It cannot be undone.",
+			periodOf(c.Snapshots), human.Size(c.Bytes))
+		lines := slices.Concat(describeLoss(t.Name, loss), namesOf(c.Snapshots), []string{effect})
+		const yes = false
+		if err := a.confirmDeletion(ctx, yes, describeChoice(t, c).Text+"?", lines); err != nil {
+			return err
+		}
 	}
 	if err := requireNoAlert(t.Machine); err != nil {
 		return err
@@ -248,7 +296,7 @@ func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choic
 	if err := c.Repo.Delete(ctx, c.Snapshots, func(*snapshot.Snapshot) bool { return true }); err != nil {
 		return c.Repo.Explain(err)
 	}
-	freed, err := a.pruneNow(ctx, t, []*machine.Repository{c.Repo})
+	freed, err := a.pruneNow(ctx, t, []*machine.Repository{c.Repo}, maintenance.PruneOptions{})
 	if err != nil {
 		return fmt.Errorf("the backups are deleted, but their space is not free yet: %w", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"coffer/backup/report"
 	"coffer/daemon"
@@ -31,7 +32,7 @@ import (
 type MoveOptions struct {
 	From     string // the name of the old target; may be empty if there is only one
 	Location string // a folder, an address or the name of a target; if it is empty, MoveTarget asks
-	Force    bool   // continue with the user's own copy even if it is incomplete
+	Force    bool   // finish the move even if the copy is incomplete
 }
 
 func (a *App) targetMoveFlow(ctx context.Context) error {
@@ -165,6 +166,10 @@ func (a *App) runMove(ctx context.Context, plan move) error {
 	if err := t.BackupKeys().Sync(ctx); err != nil {
 		return err
 	}
+	if _, err := history.All(ctx, t, time.Time{}); machine.Unreadable(err) {
+		return t.Explain(err)
+	}
+	a.relink(ctx, t.Machine) // the listing has filled the cache
 	if err := a.ReloadService(ctx, t.Machine.Settings); err != nil {
 		return err
 	}
@@ -188,7 +193,8 @@ func (a *App) openTarget(name string) (*machine.Target, error) {
 	return m.Target(name)
 }
 
-// copyAndReplace copies the backups, and removes the old target from the settings if nothing is left behind.
+// copyAndReplace copies the backups, and removes the old target from the settings if nothing is left behind, or if
+// the user accepts that the rest cannot be copied.
 func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, error) {
 	from := plan.from
 	to, err := a.openTarget(plan.to.Name)
@@ -208,19 +214,29 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 	}
 
 	gaps := copyGaps(copied)
+	if len(copied.Partial) > 0 {
+		gaps[len(gaps)-1].Hint = nil // deleting the copies would not make the originals readable
+	}
 	if err != nil {
 		gaps = append(gaps, gapOf(report.Failed, fmt.Errorf("not all backups of %q were copied: %w", from.Name, err)))
 	}
-	if servesObjects(from) || endpoint.ReceivesObjects(from) {
+	hasObjects := servesObjects(from) || endpoint.ReceivesObjects(from)
+	if hasObjects {
 		gaps = append(gaps, report.Gap{
 			Kind: report.Failed,
 			Text: fmt.Sprintf("The S3 endpoint still keeps its objects on %q.", from.Name),
 			Hint: advice.Do("Move them first", action.MoveObjects.For(to.Name)),
 		})
 	}
-	if len(gaps) > 0 {
+	if hasObjects || (err != nil && !copied.Finished) {
 		next := again.Do(fmt.Sprintf("Or give up the backups that only %q has", from.Name), action.RemoveTarget.For(from.Name))
-		return nil, a.conclude("", "The move is not finished, so both targets stay in use:", gaps, next...)
+		return nil, a.conclude("", moveUnfinished, gaps, next...)
+	}
+	if len(gaps) > 0 {
+		if err := a.confirmIncompleteMove(ctx, plan, gaps); err != nil {
+			return nil, err
+		}
+		gaps = append(gaps, report.Gap{Kind: report.Failed, Text: fmt.Sprintf("Keep %q, which has what was not copied.", from.Name)})
 	}
 
 	if from.State().Endpoint != (seal.ID{}) {
@@ -229,7 +245,24 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 	if from.Lock.Mode != "" && to.Lock.Mode == "" {
 		a.warn("Unlike on %q, the backups on %q are not locked against deletion.", from.Name, to.Name)
 	}
-	return nil, config.Remove(a.ConfigFile, "target", from.Name)
+	return gaps, config.Remove(a.ConfigFile, "target", from.Name)
+}
+
+const moveUnfinished = "The move is not finished, so both targets stay in use:"
+
+// confirmIncompleteMove returns an error unless the user wants to finish a move without what cannot be copied. Repeating
+// the move would never copy more, and finishing it deletes nothing.
+func (a *App) confirmIncompleteMove(ctx context.Context, plan move, gaps []report.Gap) (err error) {
+	finish := plan.force
+	if !finish && a.Interactive {
+		finish, err = a.yes(ctx, fmt.Sprintf("Finish the move without what cannot be copied?\n%s\n"+
+			"Everything else is on %q, and nothing is deleted from %q.", gaps[0].Text, plan.to.Name, plan.from.Name))
+	}
+	if finish || err != nil {
+		return err
+	}
+	return a.conclude("", moveUnfinished, gaps, advice.Do("To finish it without what cannot be copied",
+		action.ForceMove.For(plan.from.Name, plan.to.Name))...)
 }
 
 func servesObjects(t *machine.Target) bool {

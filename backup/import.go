@@ -373,8 +373,7 @@ func (b *importer) reportProgress(path string) {
 }
 
 // readDir returns the entries of a directory of the other repository. If the directory is unreadable, readDir records
-// the failure and marks e as missing. It returns an error only if ctx is done, or if a newer coffer has written the
-// directory.
+// the failure and marks e as missing. It returns an error only if ctx is done, or if the directory may become readable.
 func (b *importer) readDir(
 	ctx context.Context, path string, there *foreignEntry, e *tree.Entry,
 ) ([]foreignEntry, error) {
@@ -383,7 +382,7 @@ func (b *importer) readDir(
 	}
 
 	entries, err := b.from.dir(ctx, there)
-	if err == nil || errors.Is(err, report.ErrVersion) {
+	if err == nil || mayBecomeReadable(err) {
 		return entries, err
 	}
 	if ctx.Err() != nil {
@@ -433,7 +432,7 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case errors.Is(src.err, report.ErrVersion):
+	case mayBecomeReadable(src.err):
 		return src.err
 	case src.err == nil && !errors.Is(err, io.ErrUnexpectedEOF):
 		// The data was read, but could not be stored.
@@ -449,6 +448,12 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 	e.Holes = nil
 	e.Size = 0
 	return nil
+}
+
+// mayBecomeReadable reports whether a read failed for a reason other than damage. An import stops at such an error,
+// because a later run would not replace a copy that lacks the file.
+func mayBecomeReadable(err error) bool {
+	return errors.Is(err, report.ErrVersion) || errors.Is(err, upstream.ErrUnavailable)
 }
 
 // trackingReader remembers read errors, so that the caller can distinguish them from write errors.

@@ -2,6 +2,7 @@ package machine
 
 import (
 	"context"
+	"errors"
 	"path/filepath"
 	"slices"
 	"time"
@@ -80,6 +81,19 @@ func (m *Machine) remembered(ctx context.Context) (all []*snapshot.Snapshot) {
 		all = append(all, c.Past(c.Remembered(ctx))...)
 	}
 	return all
+}
+
+// Relink makes the open warnings name the current IDs of their snapshots. Call it after a command has rewritten
+// snapshots or moved them to another target. It reads only local state.
+func (m *Machine) Relink(ctx context.Context) (err error) {
+	var trusted []*snapshot.Snapshot
+	for _, c := range m.catalogs() {
+		trusted = append(trusted, c.WithoutForged(c.Past(c.Remembered(ctx)))...)
+	}
+	for _, f := range m.Settings.Folders {
+		err = errors.Join(err, m.Journal().Relink(f.Name, trusted))
+	}
+	return err
 }
 
 // Pins returns the ranges of snapshots that the retention policy must not delete. It reads only local state.

@@ -8,7 +8,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/upstream"
@@ -55,30 +54,4 @@ func (sp Space) rewordIfFull(f config.Folder, err error) error {
 		return errhint.Reword(err, fmt.Sprintf("%q is full, so %s is not backed up there", sp.target.Name, f.Name))
 	}
 	return err
-}
-
-// Promised returns the IDs of the given snapshots that coffer promises to keep, whatever the configured retention
-// policy says. These are the hourly versions covering [config.PromisedDays] days, plus the snapshots that
-// [Machine.Pinned] protects. The input must be sorted oldest first.
-func (m *Machine) Promised(ctx context.Context, own []*snapshot.Snapshot) map[string]bool {
-	promised := make(map[string]bool)
-	for s := range m.Pinned(ctx, own) {
-		promised[s.ID] = true
-	}
-
-	bySource := make(map[string][]*snapshot.Snapshot)
-	for _, s := range own {
-		if !s.Temporary() {
-			bySource[s.Source] = append(bySource[s.Source], s)
-		}
-	}
-	for _, group := range bySource {
-		complete := slices.DeleteFunc(slices.Clone(group), func(s *snapshot.Snapshot) bool { return s.Incomplete })
-		for _, series := range [][]*snapshot.Snapshot{group, complete} {
-			for s := range snapshot.Hourly(series, config.PromisedDays) {
-				promised[s.ID] = true
-			}
-		}
-	}
-	return promised
 }

@@ -101,7 +101,7 @@ begin
 first=$(newest)
 echo more >"$files/b"
 run coffer backup
-run coffer forget "$first"
+run coffer forget --yes "$first"
 py samples.py flip 8 "$target"/repo/*/tombstones/*=
 rm -r "$target"/repo/*/parity
 rm -r "$HOME/.cache"

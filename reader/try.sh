@@ -49,14 +49,14 @@ try_backups() {
 try_forgetting() {
 	local packs=("$target"/repo/*/packs/*/*"=") undone
 
-	run coffer forget "$first"
+	run coffer forget --yes "$first"
 	test "$(backups)" = "$second"
 	run coffer forget --undo "$first"
 	undone=$(backups | grep -v "$second")
 	gives "$undone" first
 	ok "each kind of file, after forget and forget --undo"
 
-	run coffer forget "$undone"
+	run coffer forget --yes "$undone"
 	run coffer forget --now
 	LC_ALL=C refuses "No such file" ls "${packs[@]}"
 	gives "$second" second

@@ -26,6 +26,10 @@ type PruneOptions struct {
 
 	// SpareDeleted makes the prune stop with [ErrDeleted] while [snapshot.Memory.Deleted] lists backups.
 	SpareDeleted bool
+
+	// Erase, together with Now, also replaces the packs that are mostly in use if they hold any data that only deleted
+	// snapshots need.
+	Erase bool
 }
 
 const (
@@ -52,6 +56,7 @@ type PruneReport struct {
 	Uploaded     int64 `json:"uploaded"`     // bytes sent for these copies
 	Kept         int   `json:"kept"`         // packs that stay
 	Indexes      int   `json:"indexes"`      // index objects that were merged
+	Unerased     int   `json:"-"`            // packs that [PruneOptions.Erase] could not delete
 
 	Problems []ObjectProblem `json:"problems,omitempty"` // packs that are damaged or missing, and lost chunks
 }
@@ -84,6 +89,35 @@ func (m *Maintainer) Prune(ctx context.Context, o PruneOptions) (PruneReport, er
 	return result, fmt.Errorf("pruning: %w", pruneErr)
 }
 
+// Reclaimable estimates how many bytes a prune with [PruneOptions.Now] and [PruneOptions.SpareDeleted] would free. It
+// changes nothing.
+func (m *Maintainer) Reclaimable(ctx context.Context) (bytes int64, err error) {
+	if m.chunkStore.Backend().ListsLate() {
+		return 0, nil
+	}
+
+	p := m.newPass(0, new(PruneReport))
+	p.spareDeleted = true
+	for _, step := range []func(context.Context) error{p.readTombstones, p.readSnapshots, p.readIndex, p.markUsed} {
+		err := step(upstream.LongTask(ctx))
+		if errors.Is(err, ErrDeleted) {
+			return 0, nil
+		}
+		if err != nil {
+			return 0, fmt.Errorf("measuring unused data: %w", err)
+		}
+	}
+
+	chosen := p.choose()
+	for number, needed := range p.needed {
+		name := p.table.Name(number)
+		if _, exists := p.packs[name]; exists && (chosen[name] || p.isDue(name)) {
+			bytes += needed.totalBytes - needed.bytes
+		}
+	}
+	return bytes, nil
+}
+
 // runPasses runs the passes of a prune, normally just one. With o.Now, it skips the grace period before deletion and
 // runs at least two passes: one to mark packs for deletion and one to delete them. Running out of space is an error
 // only if no pack was marked or deleted.
@@ -96,11 +130,17 @@ func (m *Maintainer) runPasses(ctx context.Context, o PruneOptions, result *Prun
 		ctx = upstream.Borrow(ctx) // the next pass frees more than the copies take
 	}
 
+	var erasure *erasure
+	if o.Erase {
+		erasure = newErasure()
+	}
+
 	var full error
 	for n := 1; n <= passes; n++ {
 		before := result.Marked + result.Removed
 		p := m.newPass(wait, result)
 		p.spareDeleted = o.SpareDeleted
+		p.erasure = erasure
 		if err := p.run(upstream.LongTask(ctx)); err != nil {
 			return err
 		}
@@ -132,11 +172,14 @@ type pruner struct {
 	minToMerge int       // merge small packs, index objects or tombstones only if there are this many
 	result     *PruneReport
 
-	spareDeleted bool // see PruneOptions
+	spareDeleted bool     // see PruneOptions
+	erasure      *erasure // nil without [PruneOptions.Erase]
 
 	tombstones map[pack.Name]*snapshot.Tombstone // tombstones that this pass read first
 	due        []pack.Name                       // packs and snapshots that this pass may delete, sorted
 	snapshots  *snapshot.Listing
+	forgotten  []*snapshot.Snapshot
+	tainted    map[pack.Name]bool // packs with data to erase
 	used       slots              // the best location of each needed chunk
 	needed     []usage            // by number of the pack
 	stuck      bool               // a needed chunk is lost, or could not be copied
@@ -191,6 +234,7 @@ func (p *pruner) run(ctx context.Context) error {
 		p.readIndex,
 		p.repairTorn,
 		p.markUsed,
+		p.findTainted,
 		p.rescue,
 		p.holdNeeded,
 		p.delete,
@@ -264,6 +308,8 @@ func (p *pruner) readSnapshots(ctx context.Context) error {
 	if err := removed.CheckWritable(); err != nil {
 		return err
 	}
+
+	p.forgotten = removed.Counted
 
 	// By now, the listing has detected every deletion that this pass could make permanent.
 	if deleted, _ := p.repo.catalog.Deleted(); p.spareDeleted && len(deleted) > 0 {
@@ -389,7 +435,7 @@ func (p *pruner) delete(ctx context.Context) error {
 	}
 
 	for _, name := range p.snapshots.Removed {
-		if p.isDue(name) {
+		if p.isDue(name) && !p.stillErasing() {
 			objects = append(objects, store.SnapshotDir+name.String())
 		}
 	}
@@ -463,6 +509,7 @@ func (p *pruner) replace(ctx context.Context) error {
 		}
 	}
 
+	p.result.Unerased = p.unerased()
 	names = append(names, p.replacedCheckpoints()...)
 	if len(names) == 0 {
 		return nil
@@ -504,7 +551,7 @@ func (p *pruner) choose() map[pack.Name]bool {
 		unused := needed.totalBytes - needed.bytes
 		wasteful := float64(unused) > maxUnused*float64(needed.totalBytes)
 		switch {
-		case needed.chunks == 0, wasteful:
+		case needed.chunks == 0, wasteful, p.tainted[name]:
 			chosen[name] = true
 		case p.repo.chunkStore.Small(listed.Size, needed.chunks):
 			small[name] = true

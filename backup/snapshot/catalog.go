@@ -245,6 +245,12 @@ func (c *Catalog) listAll(ctx context.Context) (l *Listing, forgotten []*Snapsho
 	return l, removed.Counted, nil
 }
 
+// Forgotten returns the readable snapshots that are marked as deleted but not yet pruned. Their data may be gone.
+func (c *Catalog) Forgotten(ctx context.Context) ([]*Snapshot, error) {
+	_, forgotten, err := c.listAll(ctx)
+	return forgotten, err
+}
+
 // ReadRemoved reads the snapshots that are marked as deleted but still stored (l.Removed), from the cache if
 // possible. It returns a separate Listing, with the readable snapshots in its Counted field.
 func (c *Catalog) ReadRemoved(ctx context.Context, l *Listing) (*Listing, error) {

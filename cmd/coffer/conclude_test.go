@@ -111,7 +111,7 @@ func TestNoTickWithoutBackup(t *testing.T) {
 	p.startsService()
 	p.saves("dear")
 	p.run(exitOK, "pause")
-	for _, free := range [][]string{{"forget"}, {"forget", "--now"}} {
+	for _, free := range [][]string{{"forget", "--yes"}, {"forget", "--yes", "--now"}} {
 		p.run(exitOK, "backup")
 		p.run(exitOK, append(free, p.backupIDs("target")...)...)
 		p.says("not backed up yet", exitOK, "status")
@@ -148,7 +148,7 @@ func TestFullDiskAdvice(t *testing.T) {
 	if advice == nil {
 		t.Fatalf("got\n%s", got)
 	}
-	p.run(exitOK, strings.Fields(advice[1])...)
+	p.run(exitOK, append(strings.Fields(advice[1]), "--yes")...)
 	p.run(exitOK, "backup")
 	if got := p.run(exitOK, "forget", "--now"); strings.Contains(got, "was full") {
 		t.Errorf("advice after a backup has found room:\n%s", got)

@@ -158,7 +158,7 @@ func TestForgetNowRemovesParity(t *testing.T) {
 
 	p.saves("harmless")
 	before := copies()
-	p.run(exitOK, "forget", "--now", filepath.Base(files[0])[:8])
+	p.run(exitOK, "forget", "--yes", "--now", filepath.Base(files[0])[:8])
 	if after := copies(); before != 1 || after != 0 {
 		t.Errorf("the parity had %d copies of the snapshot, and now has %d", before, after)
 	}

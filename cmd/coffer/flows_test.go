@@ -988,7 +988,7 @@ func TestForgetAtOneTarget(t *testing.T) {
 			return all
 		}
 		id := backups()[1].ID
-		p.run(exitOK, "forget", id)
+		p.run(exitOK, "forget", "--yes", id)
 		p.run(exitUsage, "forget", "--undo", "--dry-run", id)
 		if n := len(backups()); n != 1 {
 			t.Errorf("%s has %d backups, want 1", name, n)
@@ -1190,7 +1190,7 @@ func TestForgetNamesOtherTargets(t *testing.T) {
 	if err := json.Unmarshal([]byte(p.run(exitOK, "history", "--target", "two", "--json")), &all); err != nil || len(all) != 1 {
 		t.Fatalf("%+v, %v", all, err)
 	}
-	p.sees("two: 1 backup deleted, 0 backups kept, 0 B freed.\n! Nothing changed at \"target\": each target has its own IDs.\nList them: coffer history --target target", "forget", all[0].ID)
+	p.sees("\"two\" can then no longer restore:\n• …\ntwo: 1 backup deleted, 0 backups kept, 0 B freed.\n! Nothing changed at \"target\": each target has its own IDs.\nList them: coffer history --target target", "forget", "--yes", all[0].ID)
 	if got := p.run(exitOK, "forget", "--undo", all[0].ID); got != "✓ 1 backup is at \"two\" again.\n" {
 		t.Error(got)
 	}
@@ -1265,7 +1265,7 @@ func TestImportIncomplete(t *testing.T) {
 	if !ok {
 		t.Fatal("the second import does not say that a file is missing")
 	}
-	p.run(exitOK, "forget", strings.Fields(id)[0])
+	p.run(exitOK, "forget", "--yes", strings.Fields(id)[0])
 	p.run(exitOK, args...)
 }
 

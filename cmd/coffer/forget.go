@@ -17,6 +17,9 @@ func (a *cli) forgetCommand() *cobra.Command {
 		Long: `Delete the backups with the given IDs, as shown by "coffer history". Without an ID, apply the
 retention policy ([keep] in the settings), which the service also does daily.
 
+Before it deletes a backup that the policy would keep, forget shows which files the target can
+then no longer restore, and asks.
+
 The policy always keeps the latest backup of each folder, and deletes nothing while a ransomware
 alert is open. It covers only backups made by this machine; use --from for any other machine,
 including one that this machine replaced.
@@ -40,7 +43,7 @@ cloud drives. If a target is full, "coffer room" shows what else you can delete.
 	cmd.Flags().BoolVar(&f.Undo, "undo", false, "recover deleted backups whose data still exists")
 	cmd.Flags().BoolVarP(&f.DryRun, "dry-run", "n", false, "show what would be deleted without deleting it")
 	cmd.Flags().BoolVar(&f.OldKey, "old-key", false, "delete backups superseded by those made with the new key")
-	cmd.Flags().BoolVar(&f.Yes, "yes", false, "with --old-key: do not ask for confirmation")
+	cmd.Flags().BoolVar(&f.Yes, "yes", false, "do not ask for confirmation")
 	cmd.MarkFlagsMutuallyExclusive("old-key", "undo")
 	cmd.MarkFlagsMutuallyExclusive("dry-run", "undo")
 	return cmd

@@ -22,9 +22,9 @@ func (p *person) backsUpAt(at time.Time) {
 	p.check(err)
 }
 
-// A file that existed for one afternoon survives the retention policy, even on a full target, until the user follows
-// the advice to give up the hourly backups.
-func TestFullTargetOffersHourlyBackupsFirst(t *testing.T) {
+// A file that existed for one afternoon survives the retention policy, even on a full target, until the user agrees to
+// give up the hourly backups.
+func TestFullTargetOffersHourlyBackups(t *testing.T) {
 	need.Slow(t)
 	p := ready(t)
 	noon := time.Date(2024, time.May, 6, 12, 0, 0, 0, time.Local)
@@ -38,15 +38,15 @@ func TestFullTargetOffersHourlyBackupsFirst(t *testing.T) {
 
 	p.says("coffer room", exitOK, "forget", "--now")
 	got := p.run(exitOK, "room")
-	offer := regexp.MustCompile(`^Your backups take .*\n  .*: Delete 1 hourly backup\n    ! .*\n    coffer (forget .*)\n`).
-		FindStringSubmatch(got)
-	_, others, _ := strings.Cut(got, "hourly backup")
-	if offer == nil || !strings.Contains(others, "! This may be the only copy") {
+	offer := regexp.MustCompile(`^Your backups take .*\n  Move to a bigger disk.*\n.*\nYou can also .*\n(?s:.*)` +
+		`  .*: Delete 1 hourly backup\n    ! .* 1 file no longer on this computer.*\n    coffer (forget .*)\n`).FindStringSubmatch(got)
+	if offer == nil {
 		t.Fatalf("got\n%s", got)
 	}
+	p.says("~/wedding.jpg", exitUsage, strings.Fields(offer[1])...)
 	p.says("the only copy", exitOK, "restore", "~/wedding.jpg", "--to", "-")
 
-	got = p.run(exitOK, strings.Fields(offer[1])...)
+	got = p.run(exitOK, append(strings.Fields(offer[1]), "--yes")...)
 	if !strings.Contains(got, "1 backup deleted, 2 backups kept") || strings.Contains(p.run(exitOK, "room"), "hourly") {
 		t.Errorf("got\n%s", got)
 	}

@@ -117,7 +117,10 @@ func TestReplaceKey(t *testing.T) {
 
 	other.says("Your backups got a new key today", exitOK, "backup")
 	p.run(exitUsage, "forget", "--old-key")
-	p.sees(`✓ … deleted from "target". …`+"\n○ Kept on … with the new key.\nIf that machine is gone and …\n○ Kept: 1 backup that you have named.", "forget", "--old-key", "--yes")
+	const result = `✓ … deleted from "target". …` + "\n○ Kept on … with the new key.\nIf that machine is gone and …\n○ Kept: 1 backup that you have named."
+	if got := p.run(exitOK, "forget", "--old-key", "--yes"); !testuser.Contains(got, result) {
+		t.Errorf("got\n%s", got)
+	}
 	other.says("has the new key, too", exitOK, "recover", "--paper-key", next)
 	other.says(`"target, new key"`, exitOK, "backup")
 	other.says("already has this key", exitFailed, "recover", "--paper-key", old)
@@ -295,8 +298,10 @@ func TestOldBackupsStayLocked(t *testing.T) {
 
 func TestForgettingOldKeyWarnsOfRecentHistory(t *testing.T) {
 	p := ready(t)
+	p.write("draft", "only under the old key")
 	p.backsUpAt(time.Now().Add(-2 * time.Hour))
+	p.check(os.Remove(p.path("draft")))
 	p.replacesKey()
 	p.saves("hello")
-	p.says("1 backup with an old key may have the only copy", exitOK, "forget", "--old-key", "--dry-run")
+	p.says("1 file no longer on this computer (22 B): ~/draft", exitOK, "forget", "--old-key", "--dry-run")
 }

@@ -281,7 +281,7 @@ func TestRestoreFromExpiredSnapshot(t *testing.T) {
 	id := p.snapshotOf(map[string]string{"a": "second"})
 	p.check(os.Remove(p.path("files/a")))
 	p.snapshotOf(nil)
-	p.run(exitOK, "forget", id)
+	p.run(exitOK, "forget", "--yes", id)
 
 	before := p.describeFiles()
 	for _, mode := range []string{"--missing", "--exact"} {

@@ -269,7 +269,7 @@ func TestRecoverUnfinishedBackup(t *testing.T) {
 		Host: complete.Host, Source: complete.Source, Path: complete.Path, Root: complete.Root, Settings: complete.Settings,
 	}
 	testfiles.Must(t, publisher.Save(ctx, checkpoint))
-	old.run(exitOK, "forget", complete.ID)
+	old.run(exitOK, "forget", "--yes", complete.ID)
 
 	failsToRecover(old, "did not finish", exitIncomplete)
 }

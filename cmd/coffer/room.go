@@ -13,9 +13,10 @@ func (a *cli) roomCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "room [TARGET]",
 		Short: "Free up space on a target",
-		Long: `Show what is using the space on a target and how much you could free by deleting hourly or old
-backups, those of a replaced computer, or a large file or folder. The space is freed as soon as
-you confirm a choice.
+		Long: `Show the ways to get more space on a target. Those that lose nothing come first: deleting expired
+backups, and moving to a bigger disk. You can also delete hourly or old backups, those of a
+replaced computer, or a large file or folder. For those, coffer shows which files the target can
+then no longer restore, and asks.
 
 When run without a terminal, it only prints the command for each choice.`,
 		Example: "  coffer room",
@@ -36,12 +37,13 @@ func (a *cli) purgeCommand() *cobra.Command {
 		Use:   "purge PATH",
 		Short: "Remove a file or folder from all backups",
 		Long: `Permanently remove a file or folder from all backups of this machine, and free the
-space. Purge asks first and does not touch the files on this machine. If an offline or locked
-target may still hold the path, it lists that target and exits with status 3.
+space. Purge shows what is lost and asks first, and does not touch the files on this machine. It
+exits with status 3 if an offline or locked target may still hold the path, or if the same content
+still restores under a name that no longer exists, as after a move.
 
 The affected backups get new IDs and count as stored now, so "coffer recover --rewind" with
-an earlier time finds them only in a versioned bucket. Purge is not a secure erase: encrypted
-fragments can remain among other data.`,
+an earlier time finds them only in a versioned bucket. Purge is not a secure erase: a disk can
+keep the encrypted data of deleted files until it is overwritten.`,
 		Example: "  coffer purge ~/Videos/raw --exclude",
 		Args:    arguments(1, 1),
 		RunE: a.onToWrite(func(ctx context.Context, m *machine.Machine, args []string) error {

@@ -284,7 +284,7 @@ func TestRoomOffersReplacedComputer(t *testing.T) {
 
 	p.saves("third")
 	x := p.types("room")
-	x.Answers("including its last", "2", "cannot be undone", "n", "including its last", "1", "cannot be undone", "y")
+	x.Answers("including its last", "3", "cannot be undone", "n", "including its last", "2", "cannot be undone", "y")
 	x.Ends(exitOK)
 	p.says("second", exitOK, "restore", "~/letter", "--at", p.backupIDs("target")[1], "--to", "-")
 	if ids := p.backupIDs("target"); len(ids) != 2 {

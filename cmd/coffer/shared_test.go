@@ -180,6 +180,15 @@ func TestMoveKeepsDamagedTarget(t *testing.T) {
 	if targets := p.settings().Targets; len(targets) != 2 {
 		t.Errorf("the targets are %v", targets)
 	}
+
+	// The first suggestion ends the move.
+	_, suggested, _ := strings.Cut(p.run(exitIncomplete, "target", "move", big), ": coffer ")
+	suggested, _, _ = strings.Cut(suggested, "\n")
+	p.lacksTick(`Keep "target"`, strings.Fields(suggested)...)
+	if targets := p.settings().Targets; len(targets) != 1 || targets[0].Path != big {
+		t.Errorf("the targets are %v", targets)
+	}
+	p.says("dear", exitOK, "restore", "~/letter", "--to", "-")
 }
 
 func TestMoveToOutdatedCopy(t *testing.T) {

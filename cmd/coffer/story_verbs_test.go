@@ -1138,7 +1138,7 @@ func (w *world) steal(n int) {
 		if d.plugged && n%2 == 1 {
 			w.abandon(d)
 			for _, b := range w.listBackups(d) {
-				w.coffer("forget", "--target", d.name, b.ID)
+				w.coffer("forget", "--yes", "--target", d.name, b.ID)
 			}
 		}
 	}

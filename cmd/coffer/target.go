@@ -82,7 +82,7 @@ If you have already copied the folder yourself, move verifies the copy and conti
 			return a.MoveTarget(ctx, m, o)
 		}),
 	}
-	cmd.Flags().BoolVar(&o.Force, "force", false, "continue with your own copy even if it is incomplete")
+	cmd.Flags().BoolVar(&o.Force, "force", false, "finish the move even if the copy is incomplete")
 	return cmd
 }
 

@@ -36,7 +36,7 @@ func TestStolenLaptop(t *testing.T) {
 	old.run(exitOK, "backup")
 	storedDaysAgo(t, old.path("target"))
 	storedDaysAgo(t, old.path("second"))
-	old.run(exitOK, append([]string{"forget", "--target", "target"}, old.backupIDs("target")...)...)
+	old.run(exitOK, append([]string{"forget", "--yes", "--target", "target"}, old.backupIDs("target")...)...)
 	ran := filepath.Join(t.TempDir(), "ran")
 	settings, err := os.ReadFile(old.path(".config/coffer/coffer.toml"))
 	old.write(".config/coffer/coffer.toml", strings.Replace(string(settings), "[[folder]]", "[[folder]]\nbefore = 'touch "+ran+"'", 1))
@@ -238,14 +238,14 @@ func TestDeletedBackupsAreReported(t *testing.T) {
 	p.run(exitOK, "backup")
 	other.run(exitOK, "recover", "--yes", "--no-files", "--target", p.path("target"), "--paper-key", p.home+".key")
 	for _, end := range []string{"forget --undo", "check --quick --accept"} {
-		other.run(exitOK, append([]string{"forget"}, p.backupIDs("target")...)...)
+		other.run(exitOK, append([]string{"forget", "--yes"}, p.backupIDs("target")...)...)
 		const report = `Someone deleted 1 backup of this machine from "target"`
 		if got := p.run(exitOK, "backup") + p.run(exitFailed, "status"); strings.Count(got, report) != 2 || !strings.Contains(got, end) {
 			t.Fatalf("got %s", got)
 		}
 		p.says("o space was freed", exitFailed, "forget", "--now")
 		p.run(exitOK, strings.Fields(end)...)
-		p.run(exitOK, "forget", p.backupIDs("target")[0])
+		p.run(exitOK, "forget", "--yes", p.backupIDs("target")[0])
 		if got := p.run(exitFailed, "status"); strings.Contains(got, "deleted") {
 			t.Fatalf("after coffer %s: %s", end, got)
 		}
@@ -263,7 +263,7 @@ func TestDeletedOldBackupsAreReported(t *testing.T) {
 	old, thief := p.backupIDs("target"), p.recovers("dear", p.path("target"), p.home+".key")
 	p.replacesKey()
 	p.saves("dear")
-	thief.run(exitOK, append([]string{"forget"}, old...)...)
+	thief.run(exitOK, append([]string{"forget", "--yes"}, old...)...)
 	p.says("Someone deleted 1 backup", exitOK, "backup", "--keep", "today")
 	p.says("again", exitOK, "forget", "--undo")
 }
@@ -275,7 +275,7 @@ func TestRevivedBackupsOnLaterMachine(t *testing.T) {
 	stolen.saves("dear")
 	target := stolen.path("target")
 	storedDaysAgo(t, target)
-	stolen.run(exitOK, append([]string{"forget"}, stolen.backupIDs("target")...)...)
+	stolen.run(exitOK, append([]string{"forget", "--yes"}, stolen.backupIDs("target")...)...)
 
 	second := newPerson(t)
 	second.run(exitOK, "recover", "--yes", "--target", target, "--paper-key", stolen.home+".key", "--rewind", "yesterday")

@@ -183,7 +183,7 @@ func TestVisitAfterTheft(t *testing.T) {
 	old := ready(t)
 	old.saves("dear")
 	backdate(t, old.path("target"))
-	old.run(exitOK, append([]string{"forget"}, old.backupIDs("target")...)...)
+	old.run(exitOK, append([]string{"forget", "--yes"}, old.backupIDs("target")...)...)
 	old.saves("forged")
 	before := testfiles.Describe(t, old.path("target"))
 

@@ -73,6 +73,7 @@ var (
 	AcceptDeletion = Action{usage: "coffer check --quick --accept"}
 	Forget         = Action{usage: "coffer forget ID..."}
 	MakeRoom       = Action{usage: "coffer room [TARGET]"}
+	FreeExpired    = Action{usage: "coffer forget --now --target NAME"}
 	ForgetNow      = Action{usage: "coffer forget --now --target NAME ID..."}
 	Purge          = Action{usage: "coffer purge PATH"}
 	ForgetOldKey   = Action{usage: "coffer forget --old-key"}

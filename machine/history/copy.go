@@ -24,6 +24,9 @@ type Copied struct {
 	// AfterTheft is the number of backups that were not copied because they arrived after a theft. It counts only
 	// those from repositories that were opened without the state of this machine.
 	AfterTheft int
+
+	// Finished means that every readable and trusted snapshot was copied, so that an error is only about the others.
+	Finished bool
 }
 
 // CopyTo copies the snapshots from the first other reachable target to t.
@@ -107,5 +110,6 @@ func Copy(
 			return all, errors.Join(err, l.Problem)
 		}
 	}
+	all.Finished = !machine.Unreadable(l.Problem) && !errors.Is(l.Problem, report.ErrVersion)
 	return all, l.Problem
 }

@@ -10,6 +10,7 @@ import (
 
 	"coffer/backup/choose"
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/machine"
 	"coffer/machine/history"
@@ -62,7 +63,7 @@ func (s *surveyor) largePaths(path string, u *snapshot.Usage) (found []Choice) {
 	if explained || SourceIn(s.target.Machine, path) != "" {
 		return found
 	}
-	return append(found, Choice{Kind: Path, Bytes: u.Bytes, Promised: true, Repo: s.repo, Path: path})
+	return append(found, Choice{Kind: Path, Bytes: u.Bytes, Repo: s.repo, Deletion: Deletion{Path: path}})
 }
 
 // SourceIn returns the name of a folder in the settings that is at or inside path, or "" if there is none.
@@ -76,12 +77,35 @@ func SourceIn(m *machine.Machine, path string) string {
 }
 
 // Find searches this machine's snapshots for an absolute path. Snapshots of the machines that it replaced are included.
-func Find(ctx context.Context, repo *machine.Repository, path string) (found []maintenance.Occurrence, err error) {
+func Find(ctx context.Context, repo *machine.Repository, path string) ([]maintenance.Occurrence, error) {
 	all, err := repo.Snapshots(ctx)
 	if err != nil {
 		return nil, err
 	}
 
+	return occurrences(ctx, repo, all, path)
+}
+
+// Lingers reports whether a deleted snapshot of this machine that is still stored contains an absolute path, as after an
+// interrupted purge.
+func Lingers(ctx context.Context, repo *machine.Repository, path string) (bool, error) {
+	forgotten, err := repo.Forgotten(ctx)
+	if err != nil {
+		return false, err
+	}
+	for _, s := range forgotten {
+		// A prune may already have deleted its directories.
+		found, err := occurrences(ctx, repo, []*snapshot.Snapshot{s}, path)
+		if len(found) > 0 || (err != nil && !report.IsLost(err)) {
+			return len(found) > 0, err
+		}
+	}
+	return false, nil
+}
+
+func occurrences(
+	ctx context.Context, repo *machine.Repository, all []*snapshot.Snapshot, path string,
+) (found []maintenance.Occurrence, err error) {
 	for _, s := range repo.Own(all) {
 		b := choose.Backup{Snapshot: s, Top: history.Top(s)}
 		if choose.Within(path, b.Covers()) {

@@ -22,7 +22,8 @@ type Kind string
 
 // The kinds of choices.
 const (
-	Expired    Kind = "expired"     // snapshots that the retention policy no longer keeps
+	Expired    Kind = "expired"     // snapshots that the retention policy no longer keeps, and data that none needs
+	Move       Kind = "move"        // nothing is deleted, because the backups move to a bigger disk
 	Hourly     Kind = "hourly"      // those that it would not keep without its hourly rule
 	Old        Kind = "old"         // those that the 30-day promise does not need
 	OldKey     Kind = "old key"     // those that snapshots with a newer key have replaced
@@ -32,8 +33,8 @@ const (
 	Path       Kind = "path"        // a file or folder in all snapshots of this machine
 )
 
-// offered lists the kinds in the order in which a survey presents them.
-var offered = []Kind{Expired, Hourly, Old, OldKey, MachineOld, Machine, Range, Path}
+// offered lists the kinds in the order in which a survey presents them, after it has put those first that lose nothing.
+var offered = []Kind{Expired, Move, Hourly, Old, OldKey, MachineOld, Machine, Range, Path}
 
 // maxRanges limits the choices of the kind Range in each repository.
 const maxRanges = 2
@@ -43,12 +44,9 @@ type Choice struct {
 	Kind  Kind
 	Bytes int64 // an estimate, because a prune keeps packs that are mostly in use
 
-	// Promised means that the only copy of a file from the last 30 days may be lost.
-	Promised bool
-
-	Repo      *machine.Repository
-	Snapshots []*snapshot.Snapshot // oldest first; empty for the kind Path
-	Path      string               // absolute
+	Repo     *machine.Repository
+	Deletion      // its snapshots are sorted oldest first
+	Loss     Loss // empty for the kind Expired, since the retention policy deletes those snapshots anyway
 }
 
 // Survey describes the space at a target.
@@ -59,7 +57,8 @@ type Survey struct {
 }
 
 // Measure reports the space used on t and suggests ways to free some. It has to read the directories of all snapshots.
-// For each folder on this machine, the suggestions always keep the last complete snapshot.
+// For each folder on this machine, the suggestions always keep the last complete snapshot. The first choice is always
+// of the kind Expired or Move.
 func Measure(ctx context.Context, t *machine.Target) (*Survey, error) {
 	repos, err := t.Repositories().Writable(ctx)
 	if err != nil {
@@ -70,7 +69,7 @@ func Measure(ctx context.Context, t *machine.Target) (*Survey, error) {
 		return nil, fmt.Errorf("asking %q for its free space: %w", t.Name, err)
 	}
 
-	survey := &Survey{Free: free}
+	survey := &Survey{Free: free, Choices: []Choice{{Kind: Move}}}
 	for _, repo := range repos {
 		s := surveyor{target: t, repo: repo}
 		err := s.run(ctx)
@@ -84,10 +83,32 @@ func Measure(ctx context.Context, t *machine.Target) (*Survey, error) {
 		survey.Choices = append(survey.Choices, s.choices...)
 	}
 
+	all, err := takeInventory(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	for i, c := range survey.Choices {
+		if !c.Recommended() {
+			if survey.Choices[i].Loss, err = all.lost(ctx, c.Deletion); err != nil {
+				return nil, err
+			}
+		}
+	}
+
 	slices.SortStableFunc(survey.Choices, func(a, b Choice) int {
-		return cmp.Or(slices.Index(offered, a.Kind)-slices.Index(offered, b.Kind), cmp.Compare(b.Bytes, a.Bytes))
+		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(b.Bytes, a.Bytes))
 	})
 	return survey, nil
+}
+
+// Recommended reports whether c keeps every snapshot that the retention policy keeps.
+func (c Choice) Recommended() bool { return c.Kind == Expired || c.Kind == Move }
+
+func (c Choice) rank() int {
+	if c.Loss.Any() {
+		return len(offered) + slices.Index(offered, c.Kind)
+	}
+	return slices.Index(offered, c.Kind)
 }
 
 // surveyor collects the ways to free space in one repository.
@@ -95,7 +116,6 @@ type surveyor struct {
 	target   *machine.Target
 	repo     *machine.Repository
 	all, own []*snapshot.Snapshot
-	promised map[string]bool
 	choices  []Choice
 }
 
@@ -105,9 +125,8 @@ func (s *surveyor) run(ctx context.Context) (err error) {
 		return err
 	}
 	s.own = s.repo.Own(s.all)
-	s.promised = s.target.Machine.Promised(ctx, s.own)
 
-	for _, step := range []func(context.Context) error{s.byAge, s.byKey, s.byMachine, s.byRange, s.byPath} {
+	for _, step := range []func(context.Context) error{s.expired, s.byAge, s.byKey, s.byMachine, s.byRange, s.byPath} {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -130,26 +149,45 @@ func (s *surveyor) offer(ctx context.Context, kind Kind, snapshots []*snapshot.S
 	if err != nil || bytes == 0 || (endsHistory && !s.worthwhile(bytes)) {
 		return err
 	}
-	ofOthers := len(s.repo.Own(snapshots)) < len(snapshots)
-	promised := ofOthers || slices.ContainsFunc(snapshots, func(x *snapshot.Snapshot) bool { return s.promised[x.ID] })
-	s.choices = append(s.choices, Choice{Kind: kind, Bytes: bytes, Promised: promised, Repo: s.repo, Snapshots: snapshots})
+	s.choices = append(s.choices, Choice{Kind: kind, Bytes: bytes, Repo: s.repo, Deletion: Deletion{Snapshots: snapshots}})
 	return nil
 }
 
-// byAge suggests deleting the snapshots that would expire under the retention policy, or under each of two stricter
-// ones.
+// expired suggests applying the retention policy and pruning. That also frees the data of earlier deletions, such as an
+// interrupted purge.
+func (s *surveyor) expired(ctx context.Context) error {
+	m := s.target.Machine
+	expired, err := m.Expire(ctx, s.repo, snapshot.ForgetOptions{Keep: machine.Keep(m.Settings.Keep), DryRun: true})
+	if err != nil {
+		return err
+	}
+	if err := s.offer(ctx, Expired, expired); err != nil {
+		return err
+	}
+
+	unused, err := s.repo.Reclaimable(ctx)
+	switch {
+	case err != nil:
+		return err
+	case len(s.choices) > 0:
+		s.choices[0].Bytes += unused
+	case s.worthwhile(unused):
+		s.choices = append(s.choices, Choice{Kind: Expired, Bytes: unused, Repo: s.repo})
+	}
+	return nil
+}
+
+// byAge suggests deleting the snapshots that would expire under each of two stricter retention policies.
 func (s *surveyor) byAge(ctx context.Context) error {
 	m := s.target.Machine
-	current := machine.Keep(m.Settings.Keep)
-	withoutHourly := current
+	withoutHourly := machine.Keep(m.Settings.Keep)
 	withoutHourly.Hourly = 0
 
 	policies := map[Kind]snapshot.Keep{
-		Expired: current,
-		Hourly:  withoutHourly,
-		Old:     {Hourly: config.PromisedDays, Within: config.PromisedDays * 24 * time.Hour},
+		Hourly: withoutHourly,
+		Old:    {Hourly: config.PromisedDays, Within: config.PromisedDays * 24 * time.Hour},
 	}
-	for _, kind := range []Kind{Expired, Hourly, Old} {
+	for _, kind := range []Kind{Hourly, Old} {
 		expired, err := m.Expire(ctx, s.repo, snapshot.ForgetOptions{Keep: policies[kind], DryRun: true})
 		if err != nil {
 			return err

@@ -259,7 +259,7 @@ func TestTwoWritersAndPruner(t *testing.T) {
 				continue
 			}
 			slices.Sort(old) // both writers have the first backups
-			args := append([]string{"forget", "--now", "--json"}, slices.Compact(old)...)
+			args := append([]string{"forget", "--yes", "--now", "--json"}, slices.Compact(old)...)
 			var rep struct{ Targets []struct{ Freed int64 } }
 			must(t, json.Unmarshal([]byte(pruner.Must("coffer", args...)), &rep))
 			removed += rep.Targets[0].Freed

@@ -151,7 +151,7 @@ func TestOldPrograms(t *testing.T) {
 			writer.Sh("rm src/waste; coffer backup")
 			kept[fmt.Sprintf("--from host%d --at %s", turn%2, writer.newest())] = describe(t, writer.Path("src"))
 
-			writer.Sh("coffer forget " + waste)
+			writer.Sh("coffer forget --yes " + waste)
 			pruner.prune()
 		}
 

@@ -154,7 +154,7 @@ func (a *archive) writeComputer(invitation string) {
 	a.Write("src/forgotten", random(50_000))
 	a.Must("coffer", "backup")
 	forgotten := a.newest()
-	a.Sh("rm src/forgotten; echo last >src/last; coffer backup; coffer forget " + forgotten)
+	a.Sh("rm src/forgotten; echo last >src/last; coffer backup; coffer forget --yes " + forgotten)
 	a.remember("last")
 	a.was.Last = a.newest()
 	a.Sh("rm -rf src scratch run")

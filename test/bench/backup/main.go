@@ -110,7 +110,7 @@ func (o tool) forgetFirst() {
 	// Forget it explicitly, because the retention policy keeps the snapshot before a large deletion.
 	var backups []struct{ ID string }
 	must(o.T, json.Unmarshal([]byte(o.Must("coffer", "history", "--json")), &backups))
-	o.Must("coffer", "forget", backups[len(backups)-1].ID)
+	o.Must("coffer", "forget", "--yes", backups[len(backups)-1].ID)
 }
 
 // verify compares the restored files with the source, and deletes them.

@@ -1,0 +1,105 @@
+package app
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"coffer/internal/config"
+	"coffer/internal/errhint"
+	"coffer/internal/human"
+	"coffer/machine/room"
+)
+
+var errDeclined = errhint.Reword(context.Canceled, "nothing was deleted")
+
+// confirmDeletion shows the lines that explain a deletion, and returns nil if the user agrees or has passed --yes. The
+// error is errDeclined if the user says no, and a usage error if there is nobody to ask.
+func (a *App) confirmDeletion(ctx context.Context, yes bool, title string, lines []string) error {
+	if yes || !a.Interactive {
+		a.sayLines(lines)
+	}
+	switch {
+	case yes:
+		return nil
+	case !a.Interactive:
+		return errhint.With(Usagef("nothing was deleted, because this needs your confirmation"),
+			"Run the command in a terminal. A script can answer with --yes.")
+	}
+
+	sure, err := a.sure(ctx, title+"\n"+strings.Join(lines, "\n"))
+	if err == nil && !sure {
+		return errDeclined
+	}
+	return err
+}
+
+func (a *App) sayLines(lines []string) {
+	for _, line := range lines {
+		a.say("%s", line)
+	}
+}
+
+// lostFiles is one part of a [room.Loss], with its description.
+type lostFiles struct {
+	room.Files
+	text string
+}
+
+func partsOf(l room.Loss) (parts []lostFiles) {
+	add := func(files room.Files, noun, rest string) {
+		if files.Count > 0 {
+			parts = append(parts, lostFiles{files, fmt.Sprintf("%s %s (%s)", human.Count(files.Count, noun), rest, human.Size(files.Bytes))})
+		}
+	}
+	add(l.Gone, "file", "no longer on this computer")
+	add(l.Versions, "earlier version", "of changed files")
+	add(l.Unchanged, "file", "still on this computer")
+	return parts
+}
+
+// describeLoss returns the lines that tell the user what a target can no longer restore after a deletion.
+func describeLoss(target string, l room.Loss) []string {
+	if !l.Any() {
+		return []string{fmt.Sprintf("%q loses no file or version that it can restore now.", target)}
+	}
+
+	lines := []string{fmt.Sprintf("%q can then no longer restore:", target)}
+	for _, part := range partsOf(l) {
+		lines = append(lines, "• "+part.text+": "+examplesOf(part.Examples, part.Count))
+	}
+	if l.Unknown {
+		lines = append(lines, "• any files in the parts of these backups that cannot be read now")
+	}
+	if l.OtherKey {
+		lines = append(lines, "Backups with different keys cannot be compared, so the newer ones may have some of these files.")
+	}
+	return lines
+}
+
+// summarizeLoss describes a loss in one sentence.
+func summarizeLoss(l room.Loss) string {
+	var texts []string
+	for _, part := range partsOf(l) {
+		texts = append(texts, part.text)
+	}
+	if l.Unknown {
+		texts = append(texts, "files that cannot be listed")
+	}
+	if len(texts) == 0 {
+		return "No file or version is lost."
+	}
+	return "You lose the backups of " + human.And(texts) + "."
+}
+
+// examplesOf lists paths, with an ellipsis if there are more in all.
+func examplesOf(paths []string, all int) string {
+	var names []string
+	for _, path := range paths {
+		names = append(names, human.Line(config.FolderName(path)))
+	}
+	if all > len(paths) {
+		names = append(names, "...")
+	}
+	return strings.Join(names, ", ")
+}

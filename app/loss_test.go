@@ -1,0 +1,261 @@
+package app
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"coffer/backup/snapshot"
+	"coffer/daemon"
+	"coffer/internal/action"
+	"coffer/internal/ask"
+	"coffer/machine"
+	"coffer/machine/history"
+	"coffer/machine/room"
+	"coffer/test/testfiles"
+)
+
+// backedUp returns a computer whose folder "docs" is backed up to one target.
+func backedUp(t *testing.T) *computer {
+	c := newComputer(t)
+	c.write("letter", "dear")
+	o := &SetupOptions{Yes: true, Folders: []string{c.doc("")}, Target: t.TempDir(), PaperKey: filepath.Join(t.TempDir(), "key")}
+	_, err := c.unattended().Setup(t.Context(), o)
+	testfiles.Must(t, err)
+	return c
+}
+
+func (c *computer) doc(name string) string { return filepath.Join(c.home, "docs", name) }
+
+func (c *computer) write(name, text string) { testfiles.Write(c.t, c.doc(""), name, text) }
+
+func (c *computer) remove(name string) { testfiles.Must(c.t, os.RemoveAll(c.doc(name))) }
+
+// backsUp makes a backup, and returns the newest snapshot.
+func (c *computer) backsUp() *snapshot.Snapshot {
+	c.t.Helper()
+	_, err := c.unattended().Backup(c.t.Context(), c.open(), nil, daemon.BackupRequest{})
+	testfiles.Must(c.t, err)
+	all := c.snapshots()
+	return all[len(all)-1]
+}
+
+func (c *computer) repository() *machine.Repository {
+	c.t.Helper()
+	repos, err := c.open().Targets()[0].Repositories().All(c.t.Context())
+	testfiles.Must(c.t, err)
+	return repos[0]
+}
+
+func (c *computer) snapshots() []*snapshot.Snapshot {
+	c.t.Helper()
+	all, err := c.repository().Snapshots(c.t.Context())
+	testfiles.Must(c.t, err)
+	return all
+}
+
+// tells runs an operation without a terminal, and returns its messages.
+func (c *computer) tells(do func(*App, context.Context, *machine.Machine) error) (string, error) {
+	p := &person{t: c.t}
+	err := do(&App{ConfigFile: c.file, Frontend: p}, c.t.Context(), c.open())
+	return p.heard(), err
+}
+
+func (c *computer) purges(name string) (string, error) {
+	return c.tells(func(a *App, ctx context.Context, m *machine.Machine) error {
+		return a.Purge(ctx, m, c.doc(name), PurgeOptions{Yes: true})
+	})
+}
+
+// packBytes returns the size of the packs on the target.
+func (c *computer) packBytes() (sum int64) {
+	testfiles.Must(c.t, filepath.Walk(c.open().Targets()[0].Path, func(path string, info fs.FileInfo, err error) error {
+		if err == nil && !info.IsDir() && strings.Contains(filepath.ToSlash(path), "/packs/") {
+			sum += info.Size()
+		}
+		return err
+	}))
+	return sum
+}
+
+// noise returns n random bytes, which depend only on the seed. No file format starts with the first one.
+func noise(seed, n int) string {
+	data := make([]byte, n)
+	_, _ = rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)}).Read(data)
+	data[0] = 0xfe
+	return string(data)
+}
+
+func wantText(t *testing.T, got string, want ...string) {
+	t.Helper()
+	for _, text := range want {
+		if !strings.Contains(got, text) {
+			t.Errorf("got\n%s\nwant %q", got, text)
+		}
+	}
+}
+
+func TestLoss(t *testing.T) {
+	c := backedUp(t)
+	for _, name := range []string{"deleted", "emptied", "edited", "moved", "same"} {
+		c.write("old/"+name, "the text of "+name)
+	}
+	first := c.backsUp()
+	c.remove("old/deleted")
+	c.write("old/emptied", "")
+	c.write("old/edited", "new")
+	testfiles.Must(t, os.Rename(c.doc("old/moved"), c.doc("moved")))
+	second := c.backsUp()
+
+	for _, test := range []struct {
+		room.Deletion
+		want string
+	}{
+		{room.Deletion{Snapshots: []*snapshot.Snapshot{first}}, "" +
+			"• 2 files no longer on this computer (38 B): ~/docs/old/deleted, ~/docs/old/emptied\n" +
+			"• 1 earlier version of changed files (18 B): ~/docs/old/edited"},
+		{room.Deletion{Snapshots: []*snapshot.Snapshot{second}}, "• 1 file still on this computer (3 B): ~/docs/old/edited"},
+		{room.Deletion{Path: c.doc("old")}, "" +
+			"• 2 files no longer on this computer (38 B): ~/docs/old/deleted, ~/docs/old/emptied\n" +
+			"• 1 earlier version of changed files (18 B): ~/docs/old/edited\n" +
+			"• 2 files still on this computer (19 B): ~/docs/old/same, ~/docs/old/edited"},
+		{room.Deletion{Path: c.doc("moved")}, ""},
+		{room.Deletion{Snapshots: []*snapshot.Snapshot{{ID: "unreadable"}}}, "• any files in the parts of these backups that cannot be read now"},
+	} {
+		loss, err := room.Lost(t.Context(), c.open().Targets()[0], test.Deletion)
+		testfiles.Must(t, err)
+		if got := filepath.ToSlash(strings.Join(describeLoss("Disk", loss)[1:], "\n")); got != test.want {
+			t.Errorf("got\n%s\nwant\n%s", got, test.want)
+		}
+	}
+}
+
+func TestForgetAsksFirst(t *testing.T) {
+	c := backedUp(t)
+	c.write("photo", "the only copy")
+	id := c.backsUp().ID
+	c.remove("photo")
+	c.backsUp()
+	before := len(c.snapshots())
+
+	forget := func(a *App, ctx context.Context) error {
+		_, err := a.Forget(ctx, c.open(), []string{id}, &ForgetOptions{FreeNow: true})
+		return err
+	}
+	if err := forget(c.unattended(), t.Context()); err == nil {
+		t.Error("there is no error although nobody has agreed")
+	}
+	c.run(context.Canceled, map[string]answer{"Delete 1 backup": func(s ask.Screen) (ask.Answer, error) {
+		wantText(t, s.Text, "1 file no longer on this computer", "photo")
+		return ask.Answer{s.Choices()[0].Value}, nil
+	}}, forget)
+	if len(c.snapshots()) != before {
+		t.Fatal("the backup was deleted without consent")
+	}
+
+	c.run(nil, map[string]answer{"Delete 1 backup": picks("Yes")}, forget)
+	if len(c.snapshots()) != before-1 {
+		t.Error("the backup was not deleted")
+	}
+}
+
+func TestPurgeNamesEarlierPath(t *testing.T) {
+	c := backedUp(t)
+	c.write("downloaded", "secret")
+	c.write("copy", "secret")
+	c.backsUp()
+	testfiles.Must(t, os.Rename(c.doc("downloaded"), c.doc("passwords")))
+	c.backsUp()
+
+	got, err := c.purges("passwords")
+	if gaps, rest := SplitGaps(err); len(gaps) != 1 || len(rest) > 0 || !gaps[0].Hint.Offers(action.Purge) {
+		t.Fatalf("%v after\n%s", err, got)
+	}
+	wantText(t, filepath.ToSlash(got), "earlier names of 1 file: ~/docs/downloaded", "still backed up in 1 file: ~/docs/copy")
+}
+
+// The purged file is a small part of a pack, which an ordinary prune would keep.
+func TestPurgeErasesData(t *testing.T) {
+	const size = 40 << 10
+	for _, interrupted := range []bool{false, true} {
+		c := backedUp(t)
+		c.write("secret", noise(1, size))
+		c.write("video", noise(2, 10*size))
+		c.backsUp()
+		c.remove("secret")
+		before := c.packBytes()
+		if interrupted {
+			c.startsPurge("secret")
+		}
+
+		got, err := c.purges("secret")
+		if after := c.packBytes(); err != nil || after > before-size/2 {
+			t.Errorf("interrupted %v: %v, and the packs went from %d to %d bytes after\n%s", interrupted, err, before, after, got)
+		}
+		_, err = c.unattended().Check(t.Context(), c.open(), &CheckOptions{})
+		testfiles.Must(t, err)
+	}
+}
+
+// startsPurge rewrites the snapshots like a purge that is interrupted before its prune.
+func (c *computer) startsPurge(name string) {
+	repo := c.repository()
+	found, err := room.Find(c.t.Context(), repo, c.doc(name))
+	testfiles.Must(c.t, err)
+	_, err = repo.Purge(c.t.Context(), found)
+	testfiles.Must(c.t, err)
+}
+
+func TestRoomLeadsWithWhatLosesNothing(t *testing.T) {
+	const size = 200 << 10
+	c := backedUp(t)
+	c.write("photos/a", noise(1, size))
+	c.write("videos/a", noise(2, size))
+	c.backsUp()
+	c.startsPurge("videos")
+	before := c.packBytes()
+
+	takesFirst := map[string]answer{"Make room": func(s ask.Screen) (ask.Answer, error) {
+		return ask.Answer{s.Choices()[0].Value}, nil
+	}}
+	c.run(nil, takesFirst, (*App).makeRoomFlow)
+	if after := c.packBytes(); after > before-size*9/10 {
+		t.Errorf("the packs went from %d to %d bytes", before, after)
+	}
+
+	r, err := c.unattended().MakeRoom(t.Context(), c.open(), "")
+	testfiles.Must(t, err)
+	if len(r.Choices) != 2 || r.Choices[0].Kind != room.Move || r.Choices[1].Recommended || r.Choices[1].Loss.Unchanged.Count != 1 {
+		t.Errorf("the choices are %+v", r.Choices)
+	}
+}
+
+func TestAdviceSurvivesNewIDs(t *testing.T) {
+	c := backedUp(t)
+	for i := range 20 {
+		c.write(fmt.Sprint("photos/", i), fmt.Sprint("photo ", i))
+	}
+	c.write("video", "large")
+	c.backsUp()
+	c.remove("photos")
+	c.remove("video")
+	c.backsUp()
+
+	_, err := c.purges("video")
+	testfiles.Must(t, err)
+	_, err = history.Open(t.Context(), c.open(), history.From{Until: c.open().Deletions()[0].Before.ID})
+	testfiles.Must(t, err)
+
+	testfiles.Must(t, c.unattended().MoveTarget(t.Context(), c.open(), MoveOptions{Location: t.TempDir()}))
+	q := RestoreRequest{Paths: []string{c.doc("photos")}, From: history.From{Until: c.open().Deletions()[0].Before.ID}}
+	_, err = c.unattended().Restore(t.Context(), c.open(), q)
+	testfiles.Must(t, err)
+	if got, err := os.ReadFile(c.doc("photos/7")); string(got) != "photo 7" {
+		t.Errorf("got %q, %v", got, err)
+	}
+}

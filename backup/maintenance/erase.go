@@ -1,0 +1,71 @@
+package maintenance
+
+import (
+	"context"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/pack"
+	"coffer/backup/internal/table"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+)
+
+// erasure is the state that the passes of a prune with [PruneOptions.Erase] share.
+type erasure struct {
+	chunks map[chunk.ID]bool // the chunks of deleted snapshots that no other snapshot needs
+	passes int               // that have looked for them
+}
+
+func newErasure() *erasure { return &erasure{chunks: make(map[chunk.ID]bool)} }
+
+// findTainted finds the packs that hold data which only deleted snapshots need.
+func (p *pruner) findTainted(ctx context.Context) error {
+	if p.erasure == nil {
+		return nil
+	}
+	p.erasure.passes++
+
+	// Whatever is below a needed directory is needed too, so the walk covers only what the deletion has orphaned.
+	orphaned := func(id chunk.ID) (fresh bool) {
+		fresh = !p.needs(id) && !p.erasure.chunks[id]
+		if fresh {
+			p.erasure.chunks[id] = true
+		}
+		return fresh
+	}
+	needs := &snapshot.Needs{
+		Dir:  func(id chunk.ID) (bool, error) { return orphaned(id), nil },
+		Data: func(id chunk.ID) { orphaned(id) },
+		Read: func(ctx context.Context, id chunk.ID) ([]byte, error) {
+			data, err := p.repo.chunkStore.NodeData(ctx, id)
+			if report.IsLost(err) {
+				return nil, snapshot.ErrSkip // an earlier prune has deleted it
+			}
+			return data, err
+		},
+	}
+	if err := needs.Walk(ctx, p.forgotten...); err != nil {
+		return err
+	}
+
+	p.tainted = make(map[pack.Name]bool)
+	return p.table.Visit(func(id chunk.ID, loc table.Loc) {
+		if p.erasure.chunks[id] && !p.needs(id) {
+			p.tainted[p.table.Name(loc.Pack)] = true
+		}
+	})
+}
+
+// stillErasing reports whether the deleted snapshots must outlast this pass. They are the only record of what to erase,
+// which a repeated prune needs if this one is interrupted before it has marked the packs.
+func (p *pruner) stillErasing() bool { return p.erasure != nil && p.erasure.passes == 1 }
+
+// unerased returns the number of existing packs with data to erase.
+func (p *pruner) unerased() (n int) {
+	for name := range p.tainted {
+		if _, exists := p.packs[name]; exists {
+			n++
+		}
+	}
+	return n
+}

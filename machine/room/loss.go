@@ -1,0 +1,327 @@
+package room
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"hash/maphash"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"coffer/backup/osfs"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+	"coffer/backup/tree"
+	"coffer/machine"
+	"coffer/machine/history"
+)
+
+// Deletion is what a command is about to remove from a target.
+type Deletion struct {
+	Snapshots []*snapshot.Snapshot
+	Path      string // an absolute path to remove from all snapshots of this machine; may be empty
+}
+
+// Loss lists the regular files whose content a target can no longer restore after a [Deletion], under any name.
+type Loss struct {
+	Gone      Files `json:"gone"`      // files that are not on this computer, or are empty there
+	Versions  Files `json:"versions"`  // earlier versions of files that have changed
+	Unchanged Files `json:"unchanged"` // files that this computer still has
+
+	// Unknown means that more may be lost, because a snapshot or one of its directories cannot be read.
+	Unknown bool `json:"unknown,omitempty"`
+
+	// OtherKey means that less may be lost. Content under an old key cannot be compared with that under the current
+	// key, so a file that was restored or copied in between counts as changed.
+	OtherKey bool `json:"other_key,omitempty"`
+}
+
+// Files summarizes a set of files.
+type Files struct {
+	Count    int      `json:"count"`
+	Bytes    int64    `json:"bytes"`    // of all their versions, before compression
+	Examples []string `json:"examples"` // absolute paths of the largest
+}
+
+// maxExamples limits [Files.Examples].
+const maxExamples = 3
+
+// Any reports whether anything may be lost.
+func (l Loss) Any() bool { return l.Unknown || l.Gone.Count+l.Versions.Count+l.Unchanged.Count > 0 }
+
+// Lost works out what t can no longer restore after d. It reads only directories, in the snapshots and on this computer,
+// and makes no guess about which version of a file is the good one.
+//
+// Content is safe only in a snapshot that will stay and that belongs to this machine or to the one whose snapshots are
+// deleted. Expired and possibly forged snapshots, and checkpoints, therefore protect nothing.
+func Lost(ctx context.Context, t *machine.Target, d Deletion) (Loss, error) {
+	all, err := takeInventory(ctx, t)
+	if err != nil {
+		return Loss{}, err
+	}
+	return all.lost(ctx, d)
+}
+
+// inventory lists the readable snapshots on a target, newest first within each repository.
+type inventory []stored
+
+type stored struct {
+	*snapshot.Snapshot
+	repo    *machine.Repository
+	own     bool
+	lasting bool // neither expired, possibly forged, nor a checkpoint
+}
+
+func takeInventory(ctx context.Context, t *machine.Target) (all inventory, err error) {
+	repos, err := t.Repositories().Writable(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	retention := snapshot.ForgetOptions{Keep: machine.Keep(t.Machine.Settings.Keep), DryRun: true}
+	for _, repo := range repos {
+		// Damage must not stop the deletion that gets rid of it.
+		snapshots, listErr := repo.Snapshots(ctx)
+		expired, expireErr := t.Machine.Expire(ctx, repo, retention)
+		for _, err := range []error{listErr, expireErr, repo.Store.Refresh(ctx)} {
+			if machine.Unreadable(err) {
+				return nil, repo.Explain(err)
+			}
+		}
+
+		own, honest, isExpired := idsOf(repo.Own(snapshots)), idsOf(repo.WithoutForged(snapshots)), idsOf(expired)
+		for _, s := range slices.Backward(snapshots) {
+			lasting := honest[s.ID] && !isExpired[s.ID] && !s.Temporary()
+			all = append(all, stored{Snapshot: s, repo: repo, own: own[s.ID], lasting: lasting})
+		}
+	}
+	return all, nil
+}
+
+func idsOf(all []*snapshot.Snapshot) map[string]bool {
+	ids := make(map[string]bool, len(all))
+	for _, s := range all {
+		ids[s.ID] = true
+	}
+	return ids
+}
+
+// version is one content of the file at a path.
+type version struct {
+	path    string
+	content uint64
+}
+
+// identity is the metadata by which a backup recognizes an unchanged file.
+type identity struct {
+	inode        uint64
+	size         int64
+	mtime, ctime tree.Time
+}
+
+func identityOf(e *tree.Entry) identity { return identity{e.Inode, e.Size, e.Mtime, e.Ctime} }
+
+// describes reports whether the file that was saved as id is still the file now. A snapshot has no ctime for a file
+// that had changed just before it was read.
+func (id identity) describes(now identity) bool {
+	if id.ctime == (tree.Time{}) {
+		now.ctime = id.ctime
+	}
+	return id == now
+}
+
+var contentSeed = maphash.MakeSeed()
+
+// contentOf returns a fingerprint of a file's content, which is comparable within one repository and process.
+func contentOf(e *tree.Entry) uint64 {
+	var h maphash.Hash
+	h.SetSeed(contentSeed)
+	maphash.WriteComparable(&h, e.Size)
+	for i := range e.Content {
+		h.Write(e.Content[i][:])
+	}
+	for _, hole := range e.Holes {
+		maphash.WriteComparable(&h, hole)
+	}
+	return h.Sum64()
+}
+
+// assessment collects the files that stay on a target and those that a deletion removes.
+type assessment struct {
+	kept    map[uint64]bool
+	rekeyed map[identity]bool // the files that stay under the newest key, if there are older keys
+	removed map[version][]identity
+	oldKey  map[version]bool // which of removed are under an older key
+}
+
+func (all inventory) lost(ctx context.Context, d Deletion) (Loss, error) {
+	doomed := idsOf(d.Snapshots)
+	histories := make(map[string]bool)
+	for _, s := range d.Snapshots {
+		histories[s.History] = true
+	}
+
+	// The snapshots that stay come first, so that the walk skips what they share with the others.
+	var keepers, affected []stored
+	found := 0
+	for _, s := range all {
+		switch {
+		case doomed[s.ID]:
+			found++
+			affected = append(affected, s)
+		case s.lasting && (s.own || histories[s.History]):
+			keepers = append(keepers, s)
+		case s.own && d.Path != "":
+			affected = append(affected, s)
+		}
+	}
+	unknown := found < len(doomed)
+	hasOldKey := slices.ContainsFunc(all, func(s stored) bool { return s.repo.Age > 0 })
+
+	a := assessment{
+		kept:    make(map[uint64]bool),
+		rekeyed: make(map[identity]bool),
+		removed: make(map[version][]identity),
+		oldKey:  make(map[version]bool),
+	}
+	var walk snapshot.FileWalk
+	for i, s := range slices.Concat(keepers, affected) {
+		keeps := i < len(keepers)
+		err := walk.Walk(ctx, s.repo.Browser, s.Snapshot, history.Top(s.Snapshot), func(path string, e *tree.Entry) {
+			switch {
+			case e.Size == 0:
+			case doomed[s.ID] || inside(d.Path, path):
+				a.remove(path, e, s.repo.Age > 0)
+			case keeps:
+				a.keep(e, hasOldKey && s.repo.Age == 0)
+			}
+		})
+		if err != nil && !isDamage(err) {
+			return Loss{}, s.repo.Explain(err)
+		}
+		unknown = unknown || (err != nil && (doomed[s.ID] || d.Path != ""))
+	}
+
+	loss := a.loss()
+	loss.Unknown = unknown
+	return loss, nil
+}
+
+func isDamage(err error) bool { return report.IsLost(err) || errors.Is(err, report.ErrVersion) }
+
+// inside reports whether path is dir or lies below it. Both are clean, and nothing is inside "".
+func inside(dir, path string) bool {
+	rest, ok := strings.CutPrefix(path, dir)
+	return ok && dir != "" && (rest == "" || rest[0] == filepath.Separator)
+}
+
+func (a *assessment) keep(e *tree.Entry, rekeyed bool) {
+	a.kept[contentOf(e)] = true
+	if rekeyed && e.Ctime != (tree.Time{}) {
+		a.rekeyed[identityOf(e)] = true
+	}
+}
+
+func (a *assessment) remove(path string, e *tree.Entry, oldKey bool) {
+	v := version{path, contentOf(e)}
+	if a.kept[v.content] || slices.Contains(a.removed[v], identityOf(e)) {
+		return
+	}
+	a.removed[v] = append(a.removed[v], identityOf(e))
+	if oldKey {
+		a.oldKey[v] = true
+	}
+}
+
+// loss compares the removed versions that no snapshot keeps with the files on this computer.
+func (a *assessment) loss() (l Loss) {
+	for v := range a.oldKey {
+		if slices.ContainsFunc(a.removed[v], func(id identity) bool { return a.rekeyed[id] }) {
+			a.kept[v.content] = true
+		}
+	}
+	maps.DeleteFunc(a.removed, func(v version, _ []identity) bool { return a.kept[v.content] })
+
+	gone, versions, unchanged := make(sizes), make(sizes), make(sizes)
+	here := make(map[uint64]bool) // the contents that this computer has
+	changed := make(map[version]bool)
+	for v, saved := range a.removed {
+		l.OtherKey = l.OtherKey || a.oldKey[v]
+		now, err := osfs.Stat(v.path)
+		switch {
+		case err != nil || now.Type != tree.File || now.Size == 0:
+			changed[v] = false
+		case slices.ContainsFunc(saved, func(id identity) bool { return id.describes(identityOf(&now)) }):
+			here[v.content] = true
+			unchanged[v.path] = now.Size
+		default:
+			changed[v] = true
+		}
+	}
+
+	earlier := 0
+	for v, exists := range changed {
+		switch size := a.removed[v][0].size; {
+		case here[v.content]:
+			// The file has moved, and is listed under its new name.
+		case exists:
+			earlier++
+			versions[v.path] += size
+		default:
+			gone[v.path] += size
+		}
+	}
+
+	l.Gone = gone.summary()
+	l.Versions = versions.summary()
+	l.Versions.Count = earlier
+	l.Unchanged = unchanged.summary()
+	return l
+}
+
+// sizes maps paths to bytes.
+type sizes map[string]int64
+
+func (s sizes) summary() Files {
+	paths := slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Or(cmp.Compare(s[b], s[a]), cmp.Compare(a, b)) })
+	files := Files{Count: len(s), Examples: append([]string{}, paths[:min(len(paths), maxExamples)]...)}
+	for _, bytes := range s {
+		files.Bytes += bytes
+	}
+	return files
+}
+
+// OtherNames returns the paths outside the absolute path under which this machine's snapshots on t hold the content of a
+// file at or below it, sorted. These are copies, and the names that a file had before or after it was moved.
+func OtherNames(ctx context.Context, t *machine.Target, path string) ([]string, error) {
+	all, err := takeInventory(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+
+	contents := make(map[uint64]bool)
+	names := make(map[string]bool)
+	noteContent := func(name string, e *tree.Entry) {
+		if e.Size > 0 && inside(path, name) {
+			contents[contentOf(e)] = true
+		}
+	}
+	noteName := func(name string, e *tree.Entry) {
+		if !inside(path, name) && contents[contentOf(e)] {
+			names[name] = true
+		}
+	}
+
+	all = slices.DeleteFunc(all, func(s stored) bool { return !s.own })
+	for _, visit := range []func(string, *tree.Entry){noteContent, noteName} {
+		var walk snapshot.FileWalk
+		for _, s := range all {
+			if err := walk.Walk(ctx, s.repo.Browser, s.Snapshot, history.Top(s.Snapshot), visit); err != nil && !isDamage(err) {
+				return nil, s.repo.Explain(err)
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(names)), nil
+}
