@@ -82,7 +82,7 @@ func (a *App) Backup(
 // tellOpenProblems shows the machine's problems after a backup of the given folders, for users who never look at the
 // status. It leaves out those of other folders, and those that the backup's own report has covered.
 func (a *App) tellOpenProblems(m *machine.Machine, folders []config.Folder) {
-	reported := []problem.Kind{problem.Ransomware, problem.MassDeletion, checkup.KindDiffered}
+	reported := []problem.Kind{problem.Ransomware, problem.MassDeletion, problem.MissingDisk, checkup.KindDiffered}
 	a.tellProblems(slices.DeleteFunc(new(checkup.Monitor).Problems(m).Ranked(), func(p problem.Problem) bool {
 		backedUp := slices.ContainsFunc(folders, func(f config.Folder) bool { return f.Name == p.Folder })
 		return slices.Contains(reported, p.Kind) || (p.Folder != "" && !backedUp)

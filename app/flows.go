@@ -85,6 +85,24 @@ func Offers(configFile string) []ask.Offer {
 			Flow:    Flow(configFile, (*App).makeRoomFlow),
 		},
 		{
+			ID:      "give up disk",
+			Actions: []action.Action{action.GiveUpDisk},
+			Button:  "Give up the disk",
+			ForArg:  func(path string) ask.Flow { return giveUpDiskFlow(configFile, path) },
+		},
+		{
+			ID:      "ignore unrestored",
+			Actions: []action.Action{action.IgnoreUnrestored},
+			Button:  "Ignore that backup",
+			ForArg:  func(path string) ask.Flow { return ignoreUnrestoredFlow(configFile, path) },
+		},
+		{
+			ID:      "keep both",
+			Actions: []action.Action{action.KeepBothMachines},
+			Button:  "Keep using both",
+			Flow:    dismissFlow(configFile, (*App).KeepBothMachines),
+		},
+		{
 			Actions: []action.Action{action.Purge},
 			Button:  "Remove from all backups",
 			ForArg:  func(path string) ask.Flow { return purgeFlow(configFile, path) },

@@ -12,6 +12,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
+	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -343,7 +344,7 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 		}
 	}
 	switch {
-	case len(old.Replaced)+len(old.Only)+old.Named+old.Pinned == 0 && f.From.Host == "":
+	case len(old.Replaced)+len(old.Only)+len(old.LastCopies)+old.Named+old.Pinned == 0 && f.From.Host == "":
 		a.say("%q has no backups with an old key.", t.Name)
 	case len(old.Replaced) == 0:
 		a.say("Nothing was deleted from %q.", t.Name)
@@ -374,6 +375,11 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 			action.ForgetOldKey.With(action.From(host))))
 	}
 
+	r.Kept += len(old.LastCopies)
+	for _, c := range old.LastCopies {
+		a.pending("Kept: the backup from %s, which has the last copy of %s.", shownTime(c.Snapshot.Time), config.FolderName(c.Path))
+		a.next(advice.Do("If you no longer need that", action.Forget.For(c.Snapshot.ID)))
+	}
 	r.Kept += old.Named
 	if old.Named > 0 {
 		a.pending("Kept: %s that you have named.", human.Count(old.Named, "backup"))

@@ -93,7 +93,7 @@ func missingSummary(name string, r history.Restored) (done, partly string) {
 	written := r.Before.Missing.Count
 	switch {
 	case written == 0:
-		return "", "Nothing was restored."
+		return fmt.Sprintf("No file that %s had %s is missing.", name, shownTime(r.Time)), "Nothing was restored."
 	case len(r.Failed) > 0:
 		return "", fmt.Sprintf("Not all missing files of %s are back, as of %s.", name, shownTime(r.Time))
 	}

@@ -58,6 +58,7 @@ func (f *RecoverOptions) HasKey() bool {
 type RecoverResult struct {
 	Outcome
 	Installation
+	Notes []report.Gap `json:"notes,omitempty"` // remarks that do not make the recovery incomplete
 }
 
 // Recover finds the key and the backups and makes this machine the replacement for a lost one. On a machine that is
@@ -80,7 +81,10 @@ func (a *App) Recover(ctx context.Context, f *RecoverOptions) (*RecoverResult, e
 		return result, err
 	}
 	setUp, err := a.Setup(ctx, &SetupOptions{replacesNone: true})
-	return (*RecoverResult)(setUp), err
+	if setUp == nil {
+		return nil, err
+	}
+	return &RecoverResult{Outcome: setUp.Outcome, Installation: setUp.Installation}, err
 }
 
 // replaceMachine sets this machine up with the settings and files of the lost machine, s.chosen. It then starts the
@@ -132,7 +136,7 @@ func (a *App) replaceMachine(ctx context.Context, f *RecoverOptions, s *search) 
 	}
 	err = errors.Join(failed, a.concludeRecovery(back, gaps))
 	a.adviseOnTheft(m, f, s)
-	return &RecoverResult{Outcome: outcomeAfter(err), Installation: answer}, err
+	return &RecoverResult{Outcome: outcomeAfter(err), Installation: answer, Notes: back.notes}, err
 }
 
 // reviewCommands lists the commands in the recovered settings. If they are off because of a theft, it asks the user to
@@ -341,6 +345,7 @@ type filesBack struct {
 	lacking   bool           // files or whole folders could not be restored
 	replaced  map[string]int // number of files that were moved away, by their new folder
 	gaps      []report.Gap
+	notes     []report.Gap
 }
 
 // putBack restores all folders to their original locations, unless the user declines. For buckets and command output,
@@ -457,6 +462,7 @@ func (a *App) putFolderBack(
 
 	// Use the result even on error, since everything but a nested source may have been written.
 	back.gaps = append(back.gaps, r.Gaps...)
+	back.notes = append(back.notes, r.Notes...)
 	back.lacking = back.lacking || len(r.Failed) > 0
 	if len(r.Replaced) > 0 {
 		back.replaced[filepath.Dir(r.KeptIn)] += len(r.Replaced)

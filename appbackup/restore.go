@@ -99,7 +99,10 @@ func (b *Backup) Restore(ctx context.Context, o RestoreOptions) error {
 			return fmt.Errorf("continuing the backup history: %w", err)
 		}
 		if !lostFiles {
-			c.repo.MarkRestored(chosen.Source, chosen.Order(), "")
+			restored := func(all snapshot.Succession) snapshot.Succession { return all.With(chosen, "/") }
+			if err := c.repo.Settle("", restored); err != nil {
+				return fmt.Errorf("recording the restore: %w", err)
+			}
 		}
 		if err := c.takeOver(ctx, c.putClaimIfPossible); err != nil {
 			return err
@@ -148,20 +151,15 @@ func (c *call) chooseBackup(ctx context.Context, o RestoreOptions) (chosen, newe
 		return nil, nil, fmt.Errorf("%w: the drive has no finished backup for this time", ErrNoBackup)
 	}
 
-	plan, err := choose.Choose(ctx, candidates, choose.Request{Path: source})
+	part, err := choose.Top(ctx, candidates, choose.Request{Path: source})
 	if err != nil {
 		return nil, nil, fmt.Errorf("choosing a backup: %w", err)
 	}
-	chosen = plan.Parts[0].Backup.Snapshot
+	chosen = part.Backup.Snapshot
 
-	// An unreadable snapshot may be newer than the chosen backup. A gap is another reason why the result may lack
-	// files.
-	switch {
-	case o.AcceptDamage:
-	case snapshot.MayHide(listErr, chosen):
+	// An unreadable snapshot may be newer than the chosen backup.
+	if !o.AcceptDamage && snapshot.MayHide(listErr, chosen) {
 		return nil, nil, fmt.Errorf("%w: %v", ErrDamaged, listErr)
-	case len(plan.Gaps) > 0:
-		return nil, nil, fmt.Errorf("%w: %s", ErrDamaged, plan.Gaps[0].Text)
 	}
 	return chosen, newest, ctx.Err()
 }

@@ -31,6 +31,7 @@ type Baseline struct {
 	packLosses int           // [store.Store.Losses] before the scan
 	selection  scan.Options  // the rules that chose the files
 	problems   report.Report // what is wrong with the files
+	coverage   scan.Coverage
 }
 
 // errNeedsFullScan means that the result of a partial scan must not be published.
@@ -49,6 +50,11 @@ func (x *run) touchedPaths() []string {
 	sameParent := x.parent != nil && x.parent.ID == b.snapshot && !x.parent.Single
 	nothingLost := b.store.Value() == x.repo.Store && b.packLosses == x.packLosses && x.publisher.LostPacks == 0
 	if !sameParent || !nothingLost || !reflect.DeepEqual(b.selection, x.options.selection()) {
+		return nil
+	}
+
+	// The user may have given up a disk, or a backup to another target may have found one.
+	if !slices.Equal(x.mounts, x.parent.Mounts) {
 		return nil
 	}
 
@@ -104,17 +110,14 @@ func (x *run) findChanges(ctx context.Context, res *scan.Result) error {
 // delta is the change in the totals since the parent snapshot.
 func (x *run) addUntouched(res *scan.Result, delta report.Statistics) {
 	r := &res.Report
-	before := x.parent.Stats
-	r.Files = max(before.Files+delta.Files, 0)
-	r.Dirs = max(before.Dirs+delta.Dirs, 0)
-	r.Others = max(before.Others+delta.Others, 0)
-	r.Bytes = max(before.Bytes+delta.Bytes, 0)
+	addTotals(&r.Statistics, x.parent.Stats, delta)
 	r.Unchanged = max(r.Files-r.New-r.Changed, 0)
 
 	res.Users = merged(x.parent.Users, res.Users)
 	res.Groups = merged(x.parent.Groups, res.Groups)
 
 	// Problems from the last backup still apply to paths that this scan did not examine.
+	res.Coverage = x.options.Baseline.coverage.Update(res.Coverage, x.options.Path, x.touched)
 	examined := scan.Examined(x.options.Path, x.touched)
 	examinedFile := func(f report.FileError) bool { return examined(f.Path) }
 	found := &x.options.Baseline.problems
@@ -158,6 +161,7 @@ func (x *run) updateBaseline(s *snapshot.Snapshot, rep *report.Report, err error
 	}
 
 	b.snapshot = s.ID
+	b.coverage = x.coverage
 	b.store = weak.Make(x.repo.Store)
 	b.packLosses = x.packLosses
 	b.selection = x.options.selection()

@@ -93,6 +93,9 @@ type shaker struct {
 	repo    *lastBackup
 	mounts  []int    // descriptors of the mounted file systems, which may move
 	steps   []string // all operations so far
+
+	rounds int
+	madeIn map[int64]int // the round of each snapshot, by its order in nanoseconds
 }
 
 // inMemory mounts a new file system until the test ends.
@@ -308,6 +311,7 @@ func (s *shaker) waitFor(done func() bool) {
 
 // round does some operations, and compares the next backup with a full scan.
 func (s *shaker) round() {
+	s.rounds++
 	var choices []operation
 	for _, o := range s.operations() {
 		choices = append(choices, slices.Repeat([]operation{o}, o.weight)...)
@@ -376,6 +380,19 @@ func (s *shaker) outcome() []string {
 	slices.Sort(failed)
 
 	b := s.repo.snapshot
+	if s.madeIn == nil {
+		s.madeIn = make(map[int64]int)
+	}
+	if order := b.Order().UnixNano(); s.madeIn[order] == 0 {
+		s.madeIn[order] = s.rounds
+	}
+
+	// The two sources are backed up at different times, so the dates are compared by round.
+	var unread []string
+	for _, u := range b.Unread {
+		unread = append(unread, fmt.Sprint(u.Path, u.Reason, u.Missing, u.Partly, s.madeIn[u.Order.UnixNano()]))
+	}
 	totals := []int64{b.Stats.Files, b.Stats.Dirs, b.Stats.Others, b.Stats.Bytes}
-	return append(s.entries("", &b.Root), fmt.Sprintf("totals %v, partial %v, failed %q", totals, b.Partial, failed))
+	return append(s.entries("", &b.Root), fmt.Sprintf("totals %v, partial %v, failed %q", totals, b.Partial, failed),
+		fmt.Sprintf("unread %q, mounts %q", unread, b.Mounts))
 }

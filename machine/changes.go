@@ -3,6 +3,7 @@ package machine
 import (
 	"context"
 	"errors"
+	"path"
 	"path/filepath"
 	"slices"
 	"time"
@@ -11,6 +12,7 @@ import (
 
 	"coffer/backup/change"
 	"coffer/backup/snapshot"
+	"coffer/internal/config"
 )
 
 // Journal returns the local record of deletion events and ransomware alerts. Use it to dismiss an alert.
@@ -18,14 +20,50 @@ func (m *Machine) Journal() change.Journal {
 	return change.Journal{Dir: filepath.Join(m.Settings.StateDir, "changes")}
 }
 
+// Memory returns the local record of this machine's history and predecessors, without that of any repository.
+func (m *Machine) Memory() *snapshot.Memory {
+	return &snapshot.Memory{Dir: m.Settings.StateDir, Log: m.Log}
+}
+
+// record returns what the journal knows about f.
+func (m *Machine) record(f config.Folder) change.Record {
+	r, err := m.Journal().Read(f.Name)
+	if err != nil {
+		m.Log.Warn("a warning about a mass deletion, ransomware or a missing disk may be lost", zap.Error(err))
+	}
+	return r
+}
+
+// MissingDisks returns the paths in f at which the last backup has missed a disk.
+func (m *Machine) MissingDisks(f config.Folder) (paths []string) {
+	for _, name := range m.record(f).MissingDisks() {
+		paths = append(paths, filepath.Join(f.Path, name))
+	}
+	return paths
+}
+
+// ExpectsDisk reports whether the backups of f wait for a disk at path.
+func (m *Machine) ExpectsDisk(f config.Folder, path string) bool {
+	name, inside := nameIn(f, path)
+	return inside && m.record(f).ExpectsDisk(name)
+}
+
+// GiveUpDisk makes the backups of f stop waiting for the disk at path, so that its files count as deleted.
+func (m *Machine) GiveUpDisk(f config.Folder, path string) error {
+	name, _ := nameIn(f, path)
+	return m.Journal().GiveUpDisk(f.Name, name)
+}
+
+// nameIn converts a local path to its form in the snapshots of f.
+func nameIn(f config.Folder, local string) (name string, inside bool) {
+	rel, inside := below(f.Path, local)
+	return path.Join("/", rel), inside
+}
+
 // records returns the locally recorded mass deletions and ransomware alerts, one record per configured folder.
 func (m *Machine) records() (all []change.Record) {
 	for _, f := range m.Settings.Folders {
-		r, err := m.Journal().Read(f.Name)
-		if err != nil {
-			m.Log.Warn("a warning about a mass deletion or ransomware may be lost", zap.Error(err))
-		}
-		all = append(all, r)
+		all = append(all, m.record(f))
 	}
 	return all
 }
@@ -99,7 +137,7 @@ func (m *Machine) Relink(ctx context.Context) (err error) {
 // Pins returns the ranges of snapshots that the retention policy must not delete. It reads only local state.
 //
 // While a ransomware alert is open, all snapshots are pinned. Otherwise the pins cover the snapshots needed to recover
-// from a recent mass deletion or a missing disk. Pins set by coffer 1.0.0-rc.1 also apply.
+// from a recent mass deletion or a pool's missing disk. Pins set by coffer 1.0.0-rc.1 also apply.
 func (m *Machine) Pins(ctx context.Context) []snapshot.Pin {
 	pins := snapshot.Pins(m.remembered(ctx))
 	alerted := len(m.Alerts()) > 0

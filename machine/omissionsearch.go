@@ -98,19 +98,28 @@ func (s *omissionSearch) isSoftware(path string) bool {
 
 // record saves the list of data that the backup left out, so that the status can show it. Errors are only logged,
 // because a full or failing state directory must not fail the backup.
-func (s *omissionSearch) record(inCloud int64) {
+//
+// It returns the paths in the snapshot that should lead to that data. Files in the cloud are not among them, because they
+// survive the loss of this machine.
+func (s *omissionSearch) record(inCloud int64) (names []string) {
 	recordingOmissions.Lock()
 	defer recordingOmissions.Unlock()
 
 	m := s.machine
 	earlier := m.readOmissions(s.folder)
 	found := s.result(earlier, inCloud)
-	if slices.Equal(found, earlier) {
-		return
+	if !slices.Equal(found, earlier) {
+		if err := m.writeOmissions(s.folder, found); err != nil {
+			m.Log.Warn("could not record what this backup left out", zap.Error(err))
+		}
 	}
-	if err := m.writeOmissions(s.folder, found); err != nil {
-		m.Log.Warn("could not record what this backup left out", zap.Error(err))
+
+	for _, o := range found {
+		if name, inside := nameIn(s.folder, o.Path); inside && o.Kind != CloudOnly {
+			names = append(names, name)
+		}
 	}
+	return names
 }
 
 // result lists the data that the backup left out, except what the user has already dealt with. It also rechecks the

@@ -21,13 +21,7 @@ type Options struct {
 	// LeftOut reports whether the newer snapshot lacks a file because of an exclusion rule. It may be nil.
 	LeftOut func(path string, size int64) bool
 
-	// MountsMayGo counts the files of a disk that is no longer mounted as deleted instead of unreachable.
-	MountsMayGo bool
-
 	onlySigns bool // skip the work that only makes the number of deleted files exact
-
-	// countUnsaved counts a missing disk's files as unreachable even if the older snapshot has only their names.
-	countUnsaved bool
 
 	// hides reports whether a directory has lost entries because a disk of its pool is missing. It may be nil.
 	hides func(path string, old *tree.Entry) bool
@@ -55,7 +49,7 @@ func Compare(ctx context.Context, old, fresh Tree, o Options) (Summary, error) {
 		c.summary.Total = int(before.Count)
 		c.summary.Visible.Total = int(before.Count)
 	}
-	if err := c.walk(ctx, place{path: top}, before, after); err != nil {
+	if err := c.walk(ctx, place{path: top, unread: fresh.skipped(top)}, before, after); err != nil {
 		return Summary{}, err
 	}
 
@@ -87,7 +81,8 @@ type place struct {
 	path    string
 	managed bool   // see [Summary.Visible]
 	ignored bool   // matters only as the destination of moves, like the folder "Replaced"
-	offline string // the directory at or above it that has lost a disk, if any
+	unread  bool   // the newer backup did not read it, so missing files are not deleted
+	pool    string // the directory at or above it that has lost a disk of its pool, if any
 }
 
 // directory holds the differences among the files of one directory.
@@ -120,17 +115,14 @@ func (c *comparison) walk(ctx context.Context, at place, old, fresh *tree.Entry)
 	c.prefetch(ctx, olds, news)
 
 	vanished := at
-	if at.offline == "" && c.lostPoolDisk(at, old, olds, news) {
-		vanished.offline = at.path
+	if !at.unread && at.pool == "" && c.lostPoolDisk(at, old, olds, news) {
+		vanished.pool = at.path
 	}
 	dir := &directory{place: vanished}
 	for before, after := range tree.Pairs(olds, news) {
 		// The backup itself reports files that it cannot read.
 		if after != nil && after.Flags&tree.Missing != 0 {
 			continue
-		}
-		if c.countUnsaved && at.offline != "" && after == nil && before.Flags&tree.Missing != 0 {
-			dir.gone = append(dir.gone, file{name: before.Name})
 		}
 		c.compareFiles(dir, asFile(before), asFile(after))
 		if !isDir(before) && !isDir(after) {
@@ -223,10 +215,7 @@ func (c *comparison) enter(parent place, old, fresh *tree.Entry) place {
 		return at
 	}
 
-	hasDisk := isDir(fresh) && fresh.Flags&tree.Mounted != 0 && !slices.Contains(c.fresh.Unmounted, at.path)
-	if old.Flags&tree.Mounted != 0 && !hasDisk && !c.MountsMayGo {
-		at.offline = cmp.Or(at.offline, at.path)
-	}
+	at.unread = at.unread || c.fresh.skipped(at.path)
 
 	discount := func(total *int, parentIgnored, ignored bool) {
 		switch {
@@ -337,25 +326,27 @@ func (c *comparison) removeMoved() {
 	}
 }
 
-// countGone counts the files that have vanished from d. They count as deleted, or as unreachable if their disk is no
-// longer mounted. Files that are now excluded from backups are ignored.
+// countGone counts the files that have vanished from d as deleted. It ignores those that the newer backup could not look
+// for, and those that are now excluded.
 func (c *comparison) countGone(d *directory) {
 	files := 0
 	for _, f := range d.gone {
-		if c.LeftOut == nil || c.onlySigns || !c.LeftOut(tree.Join(d.path, f.name), f.size) {
+		name := tree.Join(d.path, f.name)
+		leftOut := c.LeftOut != nil && !c.onlySigns && c.LeftOut(name, f.size)
+		if !d.unread && !leftOut && !c.fresh.skipped(name) {
 			files++
 		}
 	}
 
-	all := &c.summary.Unreachable
-	switch i := slices.IndexFunc(*all, func(u Unreachable) bool { return u.Folder == d.offline }); {
+	switch {
 	case files == 0:
-	case d.offline == "":
+	case d.pool == "":
 		d.counts.Deleted = files
 		d.counts.Folder = d.path
-	case i < 0:
-		*all = append(*all, Unreachable{Folder: d.offline, Files: files})
 	default:
-		(*all)[i].Files += files
+		if c.summary.lostFromPool == nil {
+			c.summary.lostFromPool = make(map[string]int)
+		}
+		c.summary.lostFromPool[d.pool] += files
 	}
 }

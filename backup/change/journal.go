@@ -2,6 +2,7 @@ package change
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -71,6 +72,27 @@ func (f Finding) Alert(folder string) Alert {
 	return Alert{Source: folder, Files: f.Encrypted, Before: refOf(f.Before.Snapshot), Strays: f.Strays}
 }
 
+// AlertOf returns the alert that was open when s was made, or nil.
+func AlertOf(s *snapshot.Snapshot) *Alert {
+	a := s.Alert
+	if a == nil {
+		return nil
+	}
+	before := Ref{ID: a.BeforeID, Time: a.BeforeTime, Order: a.BeforeOrder}
+	return &Alert{Source: s.Source, Files: a.Files, Time: a.Time, Before: before}
+}
+
+// stored is the inverse of [AlertOf].
+func (a Alert) stored() *snapshot.Alert {
+	return &snapshot.Alert{
+		Files:       a.Files,
+		Time:        a.Time.UTC(),
+		BeforeID:    a.Before.ID,
+		BeforeOrder: a.Before.Order.UTC(),
+		BeforeTime:  a.Before.Time.UTC(),
+	}
+}
+
 // String describes the alert in full sentences.
 func (a Alert) String() string {
 	text := fmt.Sprintf("%s in %s look encrypted, which may be ransomware. The last backup before that is from %s.",
@@ -79,6 +101,15 @@ func (a Alert) String() string {
 		text += fmt.Sprintf(" It has %s that already looked encrypted on an earlier day.", human.Count(a.Strays, "file"))
 	}
 	return text
+}
+
+// Caution returns the warning for a restore from a snapshot that the alert covers.
+func (a Alert) Caution() report.Gap {
+	return report.Gap{
+		Kind: report.Ransomware,
+		Text: fmt.Sprintf("This backup of %s may contain files encrypted by ransomware. "+
+			"The last backup before the first sign is from %s.", a.Source, when(a.Before.Time)),
+	}
 }
 
 // Notice describes the alert, with one hint line for each possible response.
@@ -93,7 +124,7 @@ func (a Alert) Notice() report.Gap {
 
 func when(t time.Time) string { return human.When(t, time.Now()) }
 
-// Journal stores the deletions and alerts that backups have detected, in one file per source shared by all targets.
+// Journal stores the deletions, alerts and disks that backups have detected, in one file per source shared by all targets.
 // Losing a file loses its warnings, but no guarantee depends on them. Several processes may use a Journal at once.
 type Journal struct {
 	Dir string // a private folder, which is created when needed
@@ -109,6 +140,12 @@ type Record struct {
 	Absences  []absence  `json:"absences,omitempty"`
 	Dismissed *time.Time `json:"dismissed,omitempty"` // signs from before this time raise no alert
 	Rewind    *rewind    `json:"rewind,omitempty"`
+
+	Latest   time.Time `json:"latest,omitzero"`   // the order of the last snapshot at any target, complete or not
+	Accepted time.Time `json:"accepted,omitzero"` // see [snapshot.Exceptions.Dismissed]
+
+	Disks        []disk    `json:"disks,omitempty"`        // see disks.go
+	DisksChanged time.Time `json:"disks_changed,omitzero"` // snapshots up to this order have an outdated list
 }
 
 // rewind is the last restore that closed an alert, with the state that undoing it returns to.
@@ -128,11 +165,16 @@ type decline struct {
 	UndoID  string    `json:"undo,omitempty"` // of that restore, until a backup has seen the files
 }
 
-// absence is a directory whose files are no longer backed up because their disk is missing.
+// absence is a directory that has lost files together with a disk of its storage pool. Unlike other disks, that one has no
+// mount point in the source, so its loss can only be guessed.
 type absence struct {
 	Folder string `json:"folder"`
 	Before Ref    `json:"before"`
 	Enough uint64 `json:"enough"` // the disk is back when the directory has this many entries
+}
+
+func (a absence) exception() snapshot.Unread {
+	return snapshot.Unread{Path: a.Folder, Reason: snapshot.NotMounted, Missing: true, Partly: true}
 }
 
 // isEvent reports whether d is a mass deletion of the past week.
@@ -161,7 +203,7 @@ func (d decline) event(source string) Deletion {
 	}
 }
 
-// Needed returns the snapshots to retain because they hold the files of a recent mass deletion or a missing disk. That
+// Needed returns the snapshots to retain because they hold the files of a recent mass deletion or a pool's missing disk. That
 // includes deletions whose files are back, since a few may still be missing and the restore may be undone.
 func (r Record) Needed(now time.Time) (refs []Ref) {
 	for _, d := range r.Declines {
@@ -196,19 +238,26 @@ func (j Journal) Read(source string) (Record, error) {
 func (j Journal) Dismiss(source string) (wasOpen bool, err error) {
 	err = j.update(source, func(r *Record) {
 		wasOpen = r.Alert != nil
+		if wasOpen && r.Latest.After(r.Accepted) {
+			r.Accepted = r.Latest
+		}
 		r.closeAlert()
 	})
 	return wasOpen, err
 }
 
-// GiveUpDisks stops waiting for a source's missing disks, so that the snapshots holding their files can expire. It
-// reports whether any disk was missing.
-func (j Journal) GiveUpDisks(source string) (wasMissing bool, err error) {
-	err = j.update(source, func(r *Record) {
-		wasMissing = len(r.Absences) > 0
-		r.Absences = nil
+// Inherit makes this machine remember what a predecessor knew about the snapshot s, which has been restored here: its
+// dismissals and the given alert, which may be nil.
+func (j Journal) Inherit(s *snapshot.Snapshot, alert *Alert) error {
+	return j.update(s.Source, func(r *Record) {
+		r.Alert = cmp.Or(r.Alert, alert)
+		if s.Dismissed.After(r.Accepted) {
+			r.Accepted = s.Dismissed
+		}
+		if s.Order().After(r.Latest) {
+			r.Latest = s.Order().UTC()
+		}
 	})
-	return wasMissing, err
 }
 
 // Restored records that the files of a mass deletion have been restored, which ends its warning. undoID identifies that

@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"coffer/backup/change"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/test/testuser"
@@ -23,6 +22,16 @@ func (m *machine) mount(name string) {
 
 func (m *machine) unmount(name string) { m.check(unix.Unmount(m.path(name), unix.MNT_DETACH)) }
 
+// lacks returns the disks of which s has no copy.
+func lacks(s *snapshot.Snapshot) (names []string) {
+	for _, u := range s.Unread {
+		if u.Reason == snapshot.NotMounted && u.Missing {
+			names = append(names, u.Path)
+		}
+	}
+	return names
+}
+
 // A new repository cannot keep the files of a disk that is gone, so each backup must report them.
 func TestNewRepositoryMissesDisk(t *testing.T) {
 	if !testuser.Alone(t) {
@@ -33,7 +42,7 @@ func TestNewRepositoryMissesDisk(t *testing.T) {
 	each("files/data/%d", 0, 20, m.create)
 	m.mount("files/disk")
 	each("files/disk/%d", 0, 3, m.create)
-	first := m.backUp()
+	m.backUp()
 
 	m.unmount("files/disk")
 	m.remove("files/disk")
@@ -46,15 +55,15 @@ func TestNewRepositoryMissesDisk(t *testing.T) {
 	}
 	_, err := m.journal().Dismiss(source) // answers only an alert
 	m.check(err)
-	if needed := m.record().Needed(m.now); len(needed) != 1 || needed[0].ID != first.ID {
-		t.Errorf("the snapshots to keep are %v, want %s", needed, first.ID)
+	if missing := m.record().MissingDisks(); !slices.Equal(missing, []string{"/disk"}) || len(m.notices) > 0 {
+		t.Errorf("the missing disks are %q, and the notices %v; want only /disk", missing, m.notices)
 	}
 
 	m.mount("files/disk")
 	defer m.unmount("files/disk")
 	each("files/disk/%d", 0, 3, m.create)
-	if _, rep := m.backUpTo(second); len(rep.Failed) > 0 {
-		t.Errorf("after the disk is back, the backup reports %v", rep.Failed)
+	if _, rep := m.backUpTo(second); len(rep.Failed)+len(m.record().MissingDisks()) > 0 {
+		t.Errorf("after the disk is back, the backup reports %v, and the journal %q", rep.Failed, m.record().MissingDisks())
 	}
 }
 
@@ -88,9 +97,9 @@ func TestConcurrentBackupHidesNoMissingDisk(t *testing.T) {
 					saved[i] = finish[i]()
 				}
 
-				if next, _ := m.backUpTo(second); len(saved[1].Unmounted) != 1 || len(next.Unmounted) != 1 {
+				if next, _ := m.backUpTo(second); len(lacks(saved[1])) != 1 || len(lacks(next)) != 1 {
 					t.Errorf("paused at %s, started %v, ended %v: the new target misses %q and then %q, want /disk",
-						pauseAt, starts, ends, saved[1].Unmounted, next.Unmounted)
+						pauseAt, starts, ends, lacks(saved[1]), lacks(next))
 				}
 			}
 		}
@@ -109,8 +118,8 @@ func TestMissingDiskSurvivesCrashBeforeJournal(t *testing.T) {
 	m.check(os.RemoveAll(m.journal().Dir))
 	m.check(os.Rename(before, m.journal().Dir))
 
-	if s, _ := m.backUpTo(second); len(s.Unmounted) != 1 {
-		t.Errorf("the next backup misses %q, want /disk", s.Unmounted)
+	if s, _ := m.backUpTo(second); len(lacks(s)) != 1 {
+		t.Errorf("the next backup misses %q, want /disk", lacks(s))
 	}
 }
 
@@ -124,51 +133,64 @@ func TestNewMachineInheritsMissingDisk(t *testing.T) {
 	m.create("files/disk/.DS_Store")
 	m.mount("files/disk")
 	m.create("files/disk/photo")
-	m.backUp()
+	first := m.backUp()
 	m.unmount("files/disk")
 	last, _ := m.backUpTo(m.addTarget())
 
 	m.repos = m.repos[1:]
 	m.replace(last)
 	m.create("files/disk/.DS_Store")
-	if s := m.backUp(); !slices.Equal(s.Unmounted, []string{"/disk"}) {
-		t.Errorf("the new machine misses %q, want /disk", s.Unmounted)
+	noDisks := func(string) bool { return false }
+	m.check(m.journal().InheritDisks(last, "/", noDisks))
+	for range 2 {
+		if s := m.backUp(); !slices.Equal(lacks(s), []string{"/disk"}) {
+			t.Errorf("the new machine misses %q, want /disk", lacks(s))
+		}
 	}
 
 	m.create("files/disk/photo")
-	if s := m.backUp(); s.Partial {
-		t.Errorf("after the photo is back, the new machine still misses %q", s.Unmounted)
+	m.check(m.journal().InheritDisks(first, "/disk", noDisks))
+	if s := m.backUp(); s.Partial || len(s.Mounts) > 0 {
+		t.Errorf("after the photo is restored, the new machine misses %q and expects %q", lacks(s), s.Mounts)
 	}
 }
 
-func TestNewMachineKeepsSnapshotWithMissingDisk(t *testing.T) {
+func TestGivenUpDiskLeavesEveryTarget(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	m, _ := withoutDisk(t)
+	for _, to := range m.repos {
+		m.backUpTo(to)
+	}
+	m.check(m.journal().GiveUpDisk(source, "/disk"))
+	for _, to := range m.repos {
+		s, rep := m.backUpTo(to)
+		if _, err := to.Stat(t.Context(), s, "/disk/photo"); err == nil || len(rep.Failed)+len(s.Unread)+len(s.Mounts) > 0 {
+			t.Errorf("the backup still has the disk: %v, %+v", rep.Failed, s.Exceptions)
+		}
+	}
+}
+
+// A desktop deletes the directories above a mount point too.
+func TestDiskBelowVanishedDirectory(t *testing.T) {
 	if !testuser.Alone(t) {
 		return
 	}
 
 	m := newMachine(t)
 	m.create("files/letter")
-	m.mount("files/disk")
-	each("files/disk/%d", 0, 6, m.create)
-	first := m.backUp()
-	m.unmount("files/disk")
-	last, _ := m.backUpTo(m.addTarget())
-
-	m.replace(last)
-
-	// A recovery caches the snapshots that it compares.
-	_, err := m.repos[0].Snapshots(t.Context())
-	m.check(err)
-	_, err = change.Compare(t.Context(), m.repos[0].Tree(first), m.repos[1].Tree(last), change.Options{})
-	m.check(err)
-
-	m.create("files/letter")
-	m.create("files/disk/.DS_Store")
-	if s, _ := m.backUpTo(m.repos[1]); !slices.Equal(s.Unmounted, []string{"/disk"}) {
-		t.Errorf("the new machine misses %q, want /disk", s.Unmounted)
-	}
-	if needed := m.record().Needed(m.now); len(needed) != 1 || needed[0].ID != first.ID {
-		t.Errorf("the snapshots to keep are %v, want %s", needed, first.ID)
+	m.mount("files/media/card")
+	m.create("files/media/card/photo")
+	m.backUp()
+	m.unmount("files/media/card")
+	m.remove("files/media")
+	for range 2 {
+		s := m.backUp()
+		if _, err := m.repos[0].Stat(t.Context(), s, "/media/card/photo"); err != nil || len(s.Unread) != 1 {
+			t.Errorf("the photo: %v; exceptions: %+v", err, s.Unread)
+		}
 	}
 }
 
@@ -189,66 +211,28 @@ func TestNewRepositoryRefusesBareMountPoint(t *testing.T) {
 	}
 }
 
-func TestUnmountedDiskIsFoundAfterGrowth(t *testing.T) {
+func TestEachTargetDatesItsCopyOfADisk(t *testing.T) {
 	if !testuser.Alone(t) {
 		return
 	}
 
 	m := newMachine(t)
+	offline, desk := m.repos[0], m.addTarget()
 	m.create("files/letter")
-	m.mount("files/disk")
-	each("files/disk/%d", 0, 3, m.create)
-	first := m.backUp()
-	all := []change.Tree{m.repos[0].Tree(first)}
-
-	m.unmount("files/disk")
-	second := m.addTarget()
-	for round := range 3 {
-		each("files/new/%d", 10*round, 10*round+10, m.create)
-		s, _ := m.backUpTo(second)
-		now := second.Tree(s)
-		all = append(all, now)
-
-		found, err := change.Unmounted(t.Context(), all, now, change.Options{})
-		if err != nil || len(found) != 1 || found[0].Unreachable[0].Files != 3 || found[0].Before.ID != first.ID {
-			t.Errorf("round %d: got %+v, %v; want the 3 files of %s", round, found, err, first.ID)
-		}
-	}
-}
-
-func TestUnmountedFindsLatestCopyOfEachDisk(t *testing.T) {
-	if !testuser.Alone(t) {
-		return
-	}
-
-	m := newMachine(t)
-	backUp := func(to *target) change.Tree {
-		s, _ := m.backUpTo(to)
-		return to.Tree(s)
-	}
-	drawer, desk, cloud := m.repos[0], m.addTarget(), m.addTarget()
 	m.mount("files/card")
 	m.create("files/card/old photo")
-	first := backUp(drawer)
+	first, _ := m.backUpTo(offline)
 	m.create("files/card/new photo")
-	read := backUp(desk)
+	second, _ := m.backUpTo(desk)
 	m.unmount("files/card")
-	carried := backUp(desk)
-	outdated := backUp(drawer)
 
-	m.mount("files/stick")
-	m.create("files/stick/letter")
-	withStick := backUp(cloud)
-	m.unmount("files/stick")
-	now := backUp(m.addTarget())
-
-	for name, all := range map[string][]change.Tree{
-		"whole history":   {first, read, carried, outdated, withStick, now},
-		"after retention": {first, carried, outdated, withStick, now},
-	} {
-		found, err := change.Unmounted(t.Context(), all, now, change.Options{})
-		if err != nil || len(found) != 2 || found[0].Before.ID != withStick.ID || found[1].Before.ID != carried.ID {
-			t.Errorf("%s: got %+v, %v; want the card in %s and the stick in %s", name, found, err, carried.ID, withStick.ID)
+	for round := range 3 {
+		each("files/new/%d", round, round+1, m.create)
+		for to, want := range map[*target]*snapshot.Snapshot{offline: first, desk: second} {
+			s, _ := m.backUpTo(to)
+			if u, unread := s.UnreadAt("/card/old photo"); !unread || u.Missing || !u.Order.Equal(want.Order()) {
+				t.Errorf("round %d: got %+v, want the order %v", round, s.Unread, want.Order())
+			}
 		}
 	}
 }

@@ -3,7 +3,6 @@ package change
 import (
 	"cmp"
 	"context"
-	"math"
 	"slices"
 	"sort"
 	"time"
@@ -74,7 +73,7 @@ func Deleted(ctx context.Context, earlier []Tree, now Tree, o Options) (Finding,
 	s := &search{ctx: ctx, options: o}
 	var found Finding
 	for _, i := range s.beforeDeletions(earlier) {
-		if f := s.compare(earlier[i], now); f.missing() >= found.missing() {
+		if f := s.compare(earlier[i], now); f.Deleted >= found.Deleted {
 			found = f
 		}
 	}
@@ -86,71 +85,6 @@ func Deleted(ctx context.Context, earlier []Tree, now Tree, o Options) (Finding,
 		}
 	}
 	return found, s.err
-}
-
-// Unmounted finds the files that the current snapshot lacks because their disk was not mounted. For each such disk,
-// it compares with the snapshot that has the disk's latest copy, however old, so pass the whole history, oldest first.
-// A disk whose files are not found has no finding. Errors are as for [Deleted].
-func Unmounted(ctx context.Context, all []Tree, now Tree, o Options) (findings []Finding, err error) {
-	o.MountsMayGo = false
-	s := &search{ctx: ctx, options: o}
-	for _, dir := range now.Unmounted {
-		if !within(o.Folder, dir) {
-			continue
-		}
-		withDisk := slices.DeleteFunc(slices.Clone(all), func(t Tree) bool { return slices.Contains(t.Unmounted, dir) })
-		found := s.filesOfDisk(withDisk, now, dir)
-
-		// A damaged repository may have carried over only the names of the files.
-		if len(found.Unreachable) == 0 {
-			found = s.filesOfDisk(slices.DeleteFunc(withDisk, func(t Tree) bool { return t.Partial }), now, dir)
-		}
-		if len(found.Unreachable) > 0 {
-			findings = append(findings, found)
-		}
-	}
-
-	// Restoring from an older snapshot first would bring back outdated files of the other disks.
-	slices.SortStableFunc(findings, func(a, b Finding) int { return oldestFirst(b.Before, a.Before) })
-	return findings, s.err
-}
-
-// filesOfDisk compares now with the latest earlier copy of the disk at dir. Only that disk is listed as unreachable.
-func (s *search) filesOfDisk(all []Tree, now Tree, dir string) Finding {
-	earlier := Window(all, now, math.MaxInt64)
-	slices.Reverse(earlier)
-	latest, ok := s.latestCopy(earlier, dir)
-	if !ok {
-		return Finding{}
-	}
-	found := s.compare(latest, now)
-	found.Unreachable = slices.DeleteFunc(found.Unreachable, func(u Unreachable) bool { return u.Folder != dir })
-	return found
-}
-
-// latestCopy returns the newest snapshot that has the most recently read contents of dir. The newest snapshot overall
-// may not have them, because a target that was offline when dir was last read carries over an older copy.
-func (s *search) latestCopy(newestFirst []Tree, dir string) (Tree, bool) {
-	for i, t := range newestFirst {
-		entry := s.folder(t, dir)
-		if entry == nil {
-			continue
-		}
-		hasSame := func(other Tree) bool {
-			e := s.folder(other, dir)
-			return e != nil && e.Subtree == entry.Subtree
-		}
-
-		// If the snapshot that read these contents has expired, the first one to carry them over takes its place.
-		carriedOver := entry.Flags&tree.Changed != 0
-		if !carriedOver || !slices.ContainsFunc(newestFirst[i+1:], hasSame) {
-			if newer := slices.IndexFunc(newestFirst[:i], hasSame); newer >= 0 {
-				return newestFirst[newer], true
-			}
-			return t, true
-		}
-	}
-	return Tree{}, false
 }
 
 // beforeDeletions picks the snapshots most likely to still contain deleted files, and returns their indexes in
@@ -178,15 +112,6 @@ func (s *search) beforeDeletions(earlier []Tree) []int {
 		beforeFall = largest
 	}
 	return slices.Compact([]int{beforeFall, largest, len(earlier) - 1})
-}
-
-// missing returns the number of files that are deleted or unreachable.
-func (s Summary) missing() int {
-	files := s.Deleted
-	for _, u := range s.Unreachable {
-		files += u.Files
-	}
-	return files
 }
 
 // Encrypted checks whether ransomware appears to have encrypted files in the current snapshot, by comparing it with

@@ -3,7 +3,8 @@ package change
 import (
 	"cmp"
 	"path"
-	"slices"
+
+	"coffer/backup/snapshot"
 )
 
 // Warning thresholds, in files.
@@ -22,9 +23,9 @@ type Summary struct {
 	// time, so they cause a warning only when half of the whole folder is affected.
 	Visible Counts
 
-	// Unreachable lists the directories whose files are missing because a disk is not mounted. These files do not
-	// count as deleted.
-	Unreachable []Unreachable
+	// lostFromPool counts the files that have vanished with a disk of a storage pool, by directory. They do not count as
+	// deleted. Only a backup can tell.
+	lostFromPool map[string]int
 }
 
 // Counts are numbers of files. Anything that is not a directory counts as a file.
@@ -42,20 +43,9 @@ type Counts struct {
 	Folder string
 }
 
-// Unreachable is a directory that has lost files together with a disk.
-type Unreachable struct {
-	Folder string // inside the source
-	Files  int
-}
-
 // Differs reports whether any file differs.
 func (s Summary) Differs() bool {
-	return s.Added+s.Changed+s.Deleted+s.Moved+s.Encrypted+len(s.Unreachable) > 0
-}
-
-// HasUnreachable reports whether s.Unreachable lists dir, one of its parents or one of its subdirectories.
-func (s Summary) HasUnreachable(dir string) bool {
-	return slices.ContainsFunc(s.Unreachable, func(u Unreachable) bool { return within(u.Folder, dir) || within(dir, u.Folder) })
+	return s.Added+s.Changed+s.Deleted+s.Moved+s.Encrypted+len(s.lostFromPool) > 0
 }
 
 // LooksEncrypted reports whether enough files show signs of encryption to suspect ransomware.
@@ -98,7 +88,7 @@ func commonFolder(a, b string) string {
 	if a == "" || b == "" {
 		return cmp.Or(a, b)
 	}
-	for !within(a, b) {
+	for !snapshot.Within(a, b) {
 		a = path.Dir(a)
 	}
 	return a

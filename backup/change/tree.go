@@ -18,7 +18,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"strings"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
@@ -123,8 +122,11 @@ func (t Tree) entries(ctx context.Context, l, other listing) ([]tree.Entry, erro
 
 func isDir(e *tree.Entry) bool { return e != nil && e.Type == tree.Dir && e.Flags&tree.Missing == 0 }
 
-// within reports whether name is dir or below it.
-func within(dir, name string) bool {
-	rest, ok := strings.CutPrefix(name, strings.TrimSuffix(dir, "/"))
-	return ok && (rest == "" || rest[0] == '/')
+// skipped reports whether the backup is known not to have looked for files at name.
+func (t Tree) skipped(name string) bool {
+	if len(t.Unread) == 0 {
+		return false
+	}
+	u, unread := t.UnreadAt(name)
+	return unread && u.Reason != snapshot.LeftOut && (!u.Partly || u.Reason == snapshot.NotMounted)
 }

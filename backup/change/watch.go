@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -30,6 +31,8 @@ type Machine struct {
 // safe for concurrent use. A nil Watch notices nothing.
 type Watch struct {
 	journal Journal
+	source  string
+	mounts  []string // in the journal when the run began
 	options Options
 	repo    *snapshot.Catalog
 	run     *snapshot.Publisher
@@ -37,11 +40,9 @@ type Watch struct {
 	scanned func(chunk.ID) []byte
 }
 
-// NewWatch returns a Watch that looks for mass deletions and ransomware during one backup run to repo.
-func NewWatch(m Machine, repo *snapshot.Catalog, run *snapshot.Publisher, o Options) *Watch {
-	// A file that the previous backup's target has lost may still be at another target.
-	o.countUnsaved = true
-	return &Watch{journal: m.Journal, options: o, repo: repo, run: run, others: sync.OnceValue(m.Others)}
+// NewWatch returns a Watch that looks for mass deletions and ransomware during one backup run of source to repo.
+func NewWatch(m Machine, source string, repo *snapshot.Catalog, run *snapshot.Publisher, o Options) *Watch {
+	return &Watch{journal: m.Journal, source: source, options: o, repo: repo, run: run, others: sync.OnceValue(m.Others)}
 }
 
 // mark is the journal's record of a snapshot. It holds enough to compare against that snapshot without listing its
@@ -72,22 +73,33 @@ type Observation struct {
 	undone        []Deletion // earlier mass deletions whose files are back
 }
 
-// Unmounted returns the directories whose files the snapshot lacks because a previously backed-up disk is missing.
-func (o *Observation) Unmounted() (dirs []string) {
-	for _, a := range o.absences {
-		dirs = append(dirs, a.Folder)
-	}
-	return dirs
-}
-
-// Observe compares the new snapshot s with the previous backup to detect mass deletions, ransomware and missing
-// disks. The callback must return a directory node from the scan's cache, or nil if the node is not cached. Call
-// [Watch.Record] once s is published.
+// Observe compares the new snapshot s with the previous backup to detect mass deletions, ransomware and the loss of a
+// disk in a storage pool, and adds what a restore must know of them to the exceptions of s. The callback must return a
+// directory node from the scan's cache, or nil if the node is not cached. Call [Watch.Record] once s is published.
 func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(chunk.ID) []byte) *Observation {
 	if w == nil || s.Single {
 		return new(Observation)
 	}
 	w.scanned = scanned
+	o, r := w.observe(ctx, s)
+
+	o.raiseAlert(&r)
+	if r.Alert != nil {
+		s.Alert = r.Alert.stored()
+	}
+	s.Dismissed = r.Accepted
+	for _, a := range o.absences {
+		if !o.now.skipped(a.Folder) {
+			s.Partial = true
+			s.Unread = append(s.Unread, a.exception())
+		}
+	}
+	slices.SortStableFunc(s.Unread, func(a, b snapshot.Unread) int { return strings.Compare(a.Path, b.Path) })
+	return o
+}
+
+// observe makes the comparison for [Watch.Observe], and also returns the journal's record on which it is based.
+func (w *Watch) observe(ctx context.Context, s *snapshot.Snapshot) (*Observation, Record) {
 	r, err := w.journal.Read(s.Source)
 	w.warn(err)
 
@@ -95,28 +107,14 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 	o.previous = w.previous(ctx, r.Previous, s)
 	o.Previous = o.previous.Snapshot
 
-	if o.Previous == nil {
-		return o
-	}
-
-	o.absences = r.Absences
-	recorded := r.Previous != nil && r.Previous.History == s.History && r.Previous.ID == o.Previous.ID
-	if !recorded && !w.options.MountsMayGo {
-		w.inheritAbsences(ctx, o)
-	}
-	o.absences = w.stillAbsent(ctx, o.absences, o.now)
-
 	// The files of an earlier machine may never have been here, so their absence is not a deletion.
-	if o.Previous.History != s.History {
-		if recovered := !s.Seen.Before(o.previous.Order()); recovered {
-			w.addAbsences(ctx, o, o.previous, o.now, w.emptyMountPoints(ctx, o)...)
-		}
-		return o
+	if o.Previous == nil || o.Previous.History != s.History {
+		return o, r
 	}
+	o.absences = w.stillAbsent(ctx, slices.Clone(r.Absences), o.now)
 	o.overtaken = o.previous.Order().After(s.Order())
 	if o.overtaken {
-		w.addAbsences(ctx, o, o.previous, o.now, w.carriedOver(ctx, o)...)
-		return o
+		return o, r
 	}
 
 	options := w.options
@@ -127,7 +125,7 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 	w.warn(err)
 	sameKey := o.previous.key == o.now.key
 	o.Differs = !o.previous.Same(o.now) && (sameKey || err != nil || o.step.Differs())
-	w.addAbsences(ctx, o, o.previous, o.now, o.step.Unreachable...)
+	w.addAbsences(ctx, o)
 	if o.step.Added > 0 {
 		o.undone = w.undoneDeletions(ctx, r, o.now)
 	}
@@ -140,7 +138,7 @@ func (w *Watch) Observe(ctx context.Context, s *snapshot.Snapshot, scanned func(
 		o.attack, err = Encrypted(ctx, w.sinceDismissal(ctx, r, o), o.now, w.options)
 		w.warn(err)
 	}
-	return o
+	return o, r
 }
 
 // undoneDeletions returns the recorded mass deletions whose files are back in the snapshot now, for example from the
@@ -161,7 +159,7 @@ func (w *Watch) undoneDeletions(ctx context.Context, r Record, now Tree) (undone
 		options.Folder = path.Join("/", strings.TrimPrefix(event.Path, event.Source))
 		since, err := Compare(ctx, all[i], now, options)
 		w.warn(err)
-		if err == nil && 10*since.missing() <= event.Files {
+		if err == nil && 10*since.Deleted <= event.Files {
 			undone = append(undone, event)
 		}
 	}
@@ -246,7 +244,7 @@ func (w *Watch) sinceDismissal(ctx context.Context, r Record, o *Observation) []
 	return Window(all, o.now, period)
 }
 
-// stillAbsent takes the directories whose disk was missing in earlier backups, and returns those whose files have not
+// stillAbsent takes the directories that lacked a disk of their pool in earlier backups, and returns those whose files have not
 // reappeared in the current snapshot.
 func (w *Watch) stillAbsent(ctx context.Context, known []absence, now Tree) []absence {
 	return slices.DeleteFunc(known, func(a absence) bool {
@@ -256,59 +254,15 @@ func (w *Watch) stillAbsent(ctx context.Context, known []absence, now Tree) []ab
 	})
 }
 
-// emptyMountPoints finds disks that may be missing after a move to a new machine. It returns the old machine's mount
-// points that are now empty or absent. Those that contain files are omitted, since the files may simply have moved to
-// the main disk.
-func (w *Watch) emptyMountPoints(ctx context.Context, o *Observation) []Unreachable {
-	summary, err := Compare(ctx, o.previous, o.now, w.options)
-	w.warn(err)
-	return slices.DeleteFunc(summary.Unreachable, func(u Unreachable) bool {
-		dir, err := o.now.folder(ctx, u.Folder)
-		w.warn(err)
-		return dir != nil && dir.Count > 0
-	})
-}
-
-// carriedOver finds the disks that are missing from a backup that a later one has overtaken. It returns the mount
-// points that the later backup carried over. The others may have been mounted only after this backup began.
-func (w *Watch) carriedOver(ctx context.Context, o *Observation) []Unreachable {
-	summary, err := Compare(ctx, o.previous, o.now, w.options)
-	w.warn(err)
-	return slices.DeleteFunc(summary.Unreachable, func(u Unreachable) bool {
-		dir, err := o.previous.folder(ctx, u.Folder)
-		w.warn(err)
-		return dir != nil && dir.Flags&tree.Changed == 0
-	})
-}
-
-// inheritAbsences records in o the disks that were missing from the previous snapshot. The journal lacks them on a
-// new machine, or after a crash just before it was written.
-func (w *Watch) inheritAbsences(ctx context.Context, o *Observation) {
-	if len(o.Previous.Unmounted) == 0 {
-		return
-	}
-
-	findings, err := Unmounted(ctx, w.everywhere(ctx, o.now.Source), o.previous, Options{LeftOut: w.options.LeftOut})
-	w.warn(err)
-	for _, found := range findings {
-		w.addAbsences(ctx, o, found.Before, o.previous, found.Unreachable...)
-	}
-
-	// No known snapshot has the files of the remaining disks, so their number is unknown.
-	for _, dir := range o.Previous.Unmounted {
-		w.addAbsences(ctx, o, o.previous, o.previous, Unreachable{Folder: dir, Files: 1})
-	}
-}
-
-// addAbsences records in o the directories whose disk went missing between two snapshots, unless it has them.
-func (w *Watch) addAbsences(ctx context.Context, o *Observation, before, after Tree, dirs ...Unreachable) {
-	for _, u := range dirs {
-		if slices.ContainsFunc(o.absences, func(a absence) bool { return a.Folder == u.Folder }) {
+// addAbsences records in o the directories that have just lost a disk of their pool.
+func (w *Watch) addAbsences(ctx context.Context, o *Observation) {
+	for _, folder := range slices.Sorted(maps.Keys(o.step.lostFromPool)) {
+		if slices.ContainsFunc(o.absences, func(a absence) bool { return a.Folder == folder }) {
 			continue
 		}
 
-		a := absence{Folder: u.Folder, Before: refOf(before.Snapshot), Enough: uint64(u.Files+1) / 2}
-		dir, err := after.folder(ctx, u.Folder)
+		a := absence{Folder: folder, Before: refOf(o.Previous), Enough: uint64(o.step.lostFromPool[folder]+1) / 2}
+		dir, err := o.now.folder(ctx, folder)
 		w.warn(err)
 		if dir != nil {
 			a.Enough += dir.Count
@@ -320,7 +274,7 @@ func (w *Watch) addAbsences(ctx context.Context, o *Observation, before, after T
 // Result is what a backup must tell the user.
 type Result struct {
 	Notices []report.Gap       // a new deletion event and the open alert; they do not make the backup incomplete
-	Failed  []report.FileError // directories whose files are on a missing disk
+	Failed  []report.FileError // directories that lack a disk of their pool
 }
 
 // Record writes the findings of [Watch.Observe] to the journal, and returns the warnings for the user. Pass the
@@ -348,7 +302,7 @@ func (w *Watch) Record(ctx context.Context, o *Observation, saved *snapshot.Snap
 		}
 
 		// A backup to another target has finished meanwhile, and has recorded the changes that it saw.
-		again := w.Observe(ctx, o.now.Snapshot, w.scanned)
+		again, _ := w.observe(ctx, o.now.Snapshot)
 		if ctx.Err() != nil {
 			break
 		}
@@ -356,6 +310,10 @@ func (w *Watch) Record(ctx context.Context, o *Observation, saved *snapshot.Snap
 	}
 
 	for _, a := range o.absences {
+		// 1.0.0-rc.2 listed mount points here too, which the scan has already reported.
+		if slices.Contains(saved.Mounts, a.Folder) && !slices.Contains(saved.Unread, a.exception()) && o.now.skipped(a.Folder) {
+			continue
+		}
 		text := fmt.Sprintf("is missing files from a disk that is not mounted; they were last saved %s or earlier.",
 			when(a.Before.Time))
 		result.Failed = append(result.Failed, report.FileError{
@@ -367,15 +325,24 @@ func (w *Watch) Record(ctx context.Context, o *Observation, saved *snapshot.Snap
 	return result
 }
 
+// raiseAlert opens or updates the alert in r if o shows an attack, unless the user has dismissed it during this backup.
+func (o *Observation) raiseAlert(r *Record) {
+	answered := r.Dismissed != nil && r.Dismissed.After(o.now.Time) && !r.Dismissed.After(time.Now())
+	if !o.attack.LooksEncrypted() || answered {
+		return
+	}
+	if r.Alert == nil {
+		r.Alert = new(o.attack.Alert(r.Source))
+		r.Alert.Time = o.now.Time
+	}
+	r.Alert.Files = max(r.Alert.Files, o.attack.Encrypted)
+}
+
 // apply adds the observation to r, and returns the notices for the user.
 func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []report.Gap) {
-	answered := r.Dismissed != nil && r.Dismissed.After(o.now.Time) && !r.Dismissed.After(time.Now())
-	if o.attack.LooksEncrypted() && !answered {
-		if r.Alert == nil {
-			r.Alert = new(o.attack.Alert(r.Source))
-			r.Alert.Time = o.now.Time
-		}
-		r.Alert.Files = max(r.Alert.Files, o.attack.Encrypted)
+	o.raiseAlert(r)
+	if saved.Order().After(r.Latest) {
+		r.Latest = saved.Order().UTC()
 	}
 	if r.Alert != nil {
 		notices = append(notices, r.Alert.Notice())
@@ -445,7 +412,7 @@ func (o *Observation) continues(d decline) bool {
 		return true
 	}
 	a, b := d.Summary.Deletion().Folder, o.step.Deletion().Folder
-	return within(a, b) || within(b, a)
+	return snapshot.Within(a, b) || snapshot.Within(b, a)
 }
 
 func (w *Watch) warn(err error) {

@@ -61,6 +61,13 @@ func below(dir, path string) (name string, ok bool) {
 // after reports whether b was started after other.
 func (b Backup) after(other Backup) bool { return snapshot.OldestFirst(b.Snapshot, other.Snapshot) > 0 }
 
+// readAfter reports whether b has looked at a local path after other was started.
+func (b Backup) readAfter(other Backup, path string) bool {
+	name, _ := b.Inside(path)
+	u, unread := b.UnreadAt(name)
+	return b.after(other) && (!unread || u.Partly || u.Reason == snapshot.LeftOut || !u.Order.Before(other.Order()))
+}
+
 // continues reports whether b can have inherited files from an earlier snapshot, as an unfinished backup does. Both
 // must have the same repository, path and kind (folder or single file).
 func (b Backup) continues(earlier Backup) bool {
@@ -80,9 +87,12 @@ func (b Backup) OnDisk() bool {
 // newestFirst returns a copy of backups, sorted newest first. It omits backups made after the given time, unless that
 // time is zero.
 func newestFirst(backups []Backup, until time.Time) []Backup {
-	sorted := slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool {
-		return !until.IsZero() && b.Time.After(until)
-	})
+	var all []*snapshot.Snapshot
+	for _, b := range backups {
+		all = append(all, b.Snapshot)
+	}
+	existed := snapshot.AsOf(all, until)
+	sorted := slices.DeleteFunc(slices.Clone(backups), func(b Backup) bool { return !existed(b.Snapshot) })
 	slices.SortStableFunc(sorted, func(a, b Backup) int { return snapshot.OldestFirst(b.Snapshot, a.Snapshot) })
 	return sorted
 }

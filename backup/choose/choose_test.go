@@ -2,6 +2,7 @@ package choose
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"maps"
@@ -18,6 +19,14 @@ import (
 
 func day(n int) time.Time { return time.Date(2026, 1, n, 0, 0, 0, 0, time.UTC) }
 
+// dayOf returns the day with a number of one digit, or the zero time for "".
+func dayOf(digit string) time.Time {
+	if digit == "" {
+		return time.Time{}
+	}
+	return day(int(digit[0] - '0'))
+}
+
 // repository is a [Lookup] in memory. A snapshot without files in it is damaged.
 type repository struct {
 	files map[*snapshot.Snapshot]map[string]snapshot.Entry
@@ -28,16 +37,19 @@ func (r *repository) Stat(_ context.Context, s *snapshot.Snapshot, name string) 
 	if !ok {
 		return snapshot.Entry{}, report.ErrCorrupt
 	}
-	for file, e := range files {
-		if file == name {
-			return e, nil
-		}
-		if strings.HasPrefix(file, name+"/") {
-			return snapshot.Entry{Type: "dir"}, nil
+	if e, found := files[name]; found {
+		return e, nil
+	}
+
+	dir := snapshot.Entry{Type: "dir"}
+	for _, file := range slices.Sorted(maps.Keys(files)) {
+		if snapshot.Within(name, file) {
+			dir.Count++
+			dir.Content = append(dir.Content, sha256.Sum256(fmt.Append(nil, file, files[file].Content)))
 		}
 	}
-	if name == "/" {
-		return snapshot.Entry{Type: "dir"}, nil
+	if name == "/" || dir.Count > 0 {
+		return dir, nil
 	}
 	return snapshot.Entry{}, snapshot.ErrNoPath
 }
@@ -60,10 +72,11 @@ func (r *repository) Walk(_ context.Context, s *snapshot.Snapshot, name string, 
 //	name@3       a file that was changed on day 3, just before the backup of that day
 //	name@?       a file that could not be read
 //	+/h/in       another source of the machine
-//	name@3!      the same file, which the backup could not read and has kept
+//	name@3!4     the same file, which the backup could not read and has kept from backup 4; without a number, undated
+//	-dir:4       a disk that was not mounted, and whose files are from backup 4; without a number, there are none
+//	old          made by 1.0.0-rc.2, which does not say what it could not read
 //	=2           made by machine 2
-//	seen1        this machine has seen backup 1 of an earlier one
-//	slow         the backup ends after the next one has begun
+//	seen1        this machine has restored backup 1 of an earlier one
 //	checkpoint, damaged, offline, dump, bucket, moved (the source had another path), twin (of the backup before)
 func parse(t *testing.T, lines []string) []Backup {
 	var all []Backup
@@ -88,8 +101,13 @@ func parse(t *testing.T, lines []string) []Backup {
 			switch {
 			case word == "checkpoint":
 				s.Incomplete = true
-			case word == "slow":
-				s.End = day(i + 2).Add(time.Hour)
+				s.Unread = slices.Insert(s.Unread, 0, snapshot.Unread{Path: "/", Reason: snapshot.Interrupted, Partly: true})
+			case word == "old":
+				s.Inferred = true
+				s.Unread = []snapshot.Unread{{Path: "/", Partly: true}}
+			case word[0] == '-':
+				dir, read, saved := strings.Cut(word[1:], ":")
+				s.Unread = append(s.Unread, snapshot.Unread{Path: "/" + dir, Reason: snapshot.NotMounted, Order: dayOf(read), Missing: !saved})
 			case word == "damaged":
 				delete(repo.files, s)
 			case word == "offline":
@@ -111,19 +129,23 @@ func parse(t *testing.T, lines []string) []Backup {
 			case word[0] == '=':
 				s.History = word
 			case strings.HasPrefix(word, "seen"):
-				s.Seen = day(int(word[4] - '0'))
+				s.Succession = s.Succession.With(all[word[4]-'1'].Snapshot, "/")
 			case changed == "?":
-				s.Partial = true
+				s.Unread = append(s.Unread, snapshot.Unread{Path: "/" + name, Missing: true})
 				repo.files[s]["/"+name] = snapshot.Entry{Type: "file", Missing: true}
 			default:
-				changed, kept := strings.CutSuffix(changed, "!")
-				s.Partial = s.Partial || kept
+				changed, read, kept := strings.Cut(changed, "!")
+				if kept {
+					s.Unread = append(s.Unread, snapshot.Unread{Path: "/" + name, Order: dayOf(read)})
+				}
 				n, err := strconv.Atoi(changed)
 				if err != nil {
 					t.Fatalf("%q: %v", line, err)
 				}
 
-				repo.files[s]["/"+name] = snapshot.Entry{Type: "file", ModTime: day(n).Add(-time.Minute), Changed: kept}
+				e := snapshot.Entry{Type: "file", ModTime: day(n).Add(-time.Minute), Changed: kept}
+				e.Content = append(e.Content, [32]byte{byte(n)})
+				repo.files[s]["/"+name] = e
 			}
 		}
 		all = append(all, b)
@@ -132,7 +154,8 @@ func parse(t *testing.T, lines []string) []Backup {
 	return all
 }
 
-// describe returns the parts as PATH=ID, and then the gaps as !KIND, with the ID of the other backup.
+// describe returns the parts as PATH=ID, then the gaps as !KIND, with the ID of the other backup, and then the notes
+// as ~KIND.
 func describe(p Plan, err error) string {
 	switch {
 	case errors.Is(err, ErrNotBackedUp):
@@ -156,6 +179,9 @@ func describe(p Plan, err error) string {
 			words = append(words, g.Other.ID)
 		}
 	}
+	for _, note := range p.Notes {
+		words = append(words, "~"+string(note.Kind))
+	}
 	return strings.Join(words, " ")
 }
 
@@ -170,7 +196,7 @@ func TestChoose(t *testing.T) {
 	}{
 		{name: "present/newest at any target", path: "/h", want: "/h=2",
 			backups: []string{"A /h f@1", "B /h f@2"}},
-		{name: "present/checkpoint continues the complete one", path: "/h", want: "/h=3",
+		{name: "present/checkpoint continues the complete one", path: "/h", want: "/h=3 !unfinished",
 			backups: []string{"A /h f@1", "B /h f@2", "B /h checkpoint f@3"}},
 		{name: "present/checkpoint in another repository", path: "/h", want: "/h=2",
 			backups: []string{"A /h f@1", "B /h f@2", "A /h checkpoint f@1"}},
@@ -187,7 +213,7 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h/in f@1", "A /h in/f@2"}},
 		{name: "inner/removed is no part", path: "/h", want: "/h=2",
 			backups: []string{"A /h/in f@1", "A /h in/f@2"}},
-		{name: "inner/stays removed after a checkpoint", path: "/h", want: "/h=3",
+		{name: "inner/stays removed after a checkpoint", path: "/h", want: "/h=3 !unfinished",
 			backups: []string{"A /h/in f@1", "A /h in/f@2", "A /h checkpoint in/f@2"}},
 		{name: "inner/added after the outer backup", path: "/h", want: "/h=1 /h/in=2",
 			backups: []string{"A /h in/f@1", "A /h/in f@2"}},
@@ -214,7 +240,7 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h f@1", "A /h g@1"}},
 		{name: "named/unfinished", path: "/h", named: 2, want: "/h=2 !unfinished",
 			backups: []string{"A /h f@1", "B /h checkpoint f@1"}},
-		{name: "named/continued checkpoint", path: "/h", named: 2, want: "/h=2",
+		{name: "named/continued checkpoint", path: "/h", named: 2, want: "/h=2 !unfinished",
 			backups: []string{"A /h f@1", "A /h checkpoint f@1"}},
 
 		{name: "never hidden/empty backup", path: "/h", want: "/h=2",
@@ -232,76 +258,97 @@ func TestChoose(t *testing.T) {
 			backups: []string{"A /h in/x.tmp@1", "A /h in/f@2", "A /h +/h/in in/f@2"}},
 		{name: "gap/these files are restored", path: "/h", want: "/h=2 !no backup",
 			backups: []string{"A /h in/x.tmp@1", "A /h +/h/in in/x.tmp@1"}},
-		{name: "gap/earlier machine has a newer file", path: "/h", want: "/h=3 !newer 2",
+
+		{name: "succession/earlier machine has a later backup", path: "/h", want: "/h=3 !unrestored 2",
 			backups: []string{"A /h f@1", "B /h f@2", "A /h =2 seen1 f@1"}},
-		{name: "gap/new machine has seen the newer file", path: "/h", want: "/h=3",
+		{name: "succession/new machine has restored it", path: "/h", want: "/h=3",
 			backups: []string{"A /h f@1", "B /h f@2", "A /h =2 seen2 f@1"}},
-		{name: "gap/a machine with only a bucket has nothing to see", path: "/s3/b", want: "/s3/b=2",
+		{name: "succession/a bucket has nothing to restore", path: "/s3/b", want: "/s3/b=2",
 			backups: []string{"A /s3/b bucket f@1 g@1", "A /s3/b bucket =2 f@1"}},
-		{name: "gap/only complete snapshots of a predecessor count", path: "/h", want: "/h=3",
+		{name: "succession/a checkpoint counts", path: "/h", want: "/h=3 !unrestored 2",
 			backups: []string{"A /h f@1", "B /h checkpoint f@1 g@2", "A /h =2 seen1 f@1"}},
-		{name: "gap/a fresh default does not outrank the predecessor's file", path: "/h/f", want: "/h/f=2 !newer 1",
+		{name: "succession/a restored checkpoint hides no complete backup", path: "/h", want: "/h=3 !unrestored 1",
+			backups: []string{"B /h f@1 g@1", "A /h checkpoint f@1", "A /h =2 seen2 f@1"}},
+		{name: "succession/a fresh default does not outrank the predecessor's file", path: "/h/f", want: "/h/f=2 !unrestored 1",
 			backups: []string{"A /h f@1", "A /h =2 f@2"}},
-		{name: "gap/a backup does not settle the predecessor", path: "/h", want: "/h=4 !newer 2",
+		{name: "succession/a backup settles nothing", path: "/h", want: "/h=4 !unrestored 2",
 			backups: []string{"A /h f@1", "B /h f@1 g@2", "B /h =2", "A /h =2 new@4"}},
-		{name: "gap/the offline snapshot and the one within reach", path: "/h", want: "/h=4 !newer 3 !newer 1",
+		{name: "succession/the offline snapshot and the one within reach", path: "/h", want: "/h=4 !unrestored 3 !unrestored 1",
 			backups: []string{"A /h f@1", "B /h offline f@2", "B /h offline f@3", "A /h =2"}},
-		{name: "gap/predecessor differs only in another path", path: "/h/f", want: "/h/f=3",
-			backups: []string{"A /h f@1", "B /h f@1 g@2", "A /h =2 seen1 f@3"}},
-		{name: "gap/own snapshots never count", path: "/h", want: "/h=3",
+		{name: "succession/the requested file is the same", path: "/h/f", want: "/h/f=3",
+			backups: []string{"A /h f@1", "B /h f@1 g@2", "A /h =2 seen1 f@1"}},
+		{name: "succession/the predecessor lacks the requested file", path: "/h/f", want: "/h/f=2",
+			backups: []string{"A /h g@1", "A /h =2 f@2"}},
+		{name: "succession/own snapshots never count", path: "/h", want: "/h=3",
 			backups: []string{"A /h f@1", "B /h f@2 g@2", "A /h f@1"}},
-		{name: "gap/new machine has seen a twin", path: "/h", want: "/h=3",
+		{name: "succession/new machine has restored a twin", path: "/h", want: "/h=3",
 			backups: []string{"A /h f@1 g@1", "B /h twin f@1 g@1", "A /h =2 seen1 f@1"}},
-		{name: "gap/machine in between has not seen it", path: "/h", want: "/h=4 !newer 2",
+		{name: "succession/machine in between has not restored it", path: "/h", want: "/h=4 !unrestored 2",
 			backups: []string{"A /h f@1", "B /h f@1 g@2", "A /h =2 seen1 f@1", "A /h =3 seen3 f@1"}},
-		{name: "gap/predecessor saved a new source in the outer one", path: "/h", want: "/h=3 /h/in=4 !newer 2",
-			backups: []string{"A /h in/f@1", "B /h in/f@1 in/g@2", "A /h =2 seen1 +/h/in", "A /h/in =2 +/h f@1"}},
-		{name: "gap/only the new source is restored", path: "/h/in", want: "/h/in=4 !newer 2",
-			backups: []string{"A /h in/f@1", "B /h in/f@1 in/g@2", "A /h =2 seen1 +/h/in", "A /h/in =2 +/h f@1"}},
-		{name: "gap/new source was restored with the outer one", path: "/h/in", want: "/h/in=3",
-			backups: []string{"A /h in/f@1 in/g@1", "A /h =2 seen1 +/h/in", "A /h/in =2 +/h f@1"}},
-		{name: "gap/only the new source is backed up so far", path: "/h", want: "/h=1 /h/in=2 !newer 1",
+		{name: "succession/one question for a chain of machines", path: "/h", want: "/h=3 !unrestored 2",
+			backups: []string{"A /h f@1", "A /h =2 seen1 f@1", "A /h =3"}},
+		{name: "succession/predecessor saved a new source in the outer one", path: "/h", want: "/h=3 /h/in=4 !unrestored 2",
+			backups: []string{"A /h in/f@1", "B /h in/f@1 in/g@2", "A /h =2 seen1 +/h/in", "A /h/in =2 seen1 +/h f@1"}},
+		{name: "succession/only the new source is restored", path: "/h/in", want: "/h/in=4 !unrestored 2",
+			backups: []string{"A /h in/f@1", "B /h in/f@1 in/g@2", "A /h =2 seen1 +/h/in", "A /h/in =2 seen1 +/h f@1"}},
+		{name: "succession/new source was restored with the outer one", path: "/h/in", want: "/h/in=3",
+			backups: []string{"A /h in/f@1 in/g@1", "A /h =2 seen1 +/h/in", "A /h/in =2 seen1 +/h f@1"}},
+		{name: "succession/only the new source is backed up so far", path: "/h", want: "/h=1 /h/in=2 !unrestored 1",
 			backups: []string{"A /h in/f@1 in/g@1", "A /h/in =2 +/h f@1"}},
-		{name: "gap/outer source was given up", path: "/h/in", want: "/h/in=3",
+		{name: "succession/outer source was given up", path: "/h/in", want: "/h/in=3",
 			backups: []string{"A /h in/f@1", "A /h =2", "A /h/in =2 f@3"}},
-		{name: "gap/predecessor had both sources", path: "/h/in", want: "/h/in=4 !newer 2",
+		{name: "succession/predecessor had both sources", path: "/h/in", want: "/h/in=4 !unrestored 2",
 			backups: []string{"A /h +/h/in in/f@1", "A /h/in +/h f@1", "A /h =2 +/h/in", "A /h/in =2 +/h"}},
-		{name: "gap/kept file is newer elsewhere", path: "/h", want: "/h=3 !newer 2",
-			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1!"}},
-		{name: "gap/kept file is the newest", path: "/h", want: "/h=3",
-			backups: []string{"B /h f@1", "A /h f@2", "A /h f@2!"}},
-		{name: "gap/kept file has a later version with an earlier time", path: "/h", want: "/h=3 !newer 2",
-			backups: []string{"A /h f@1", "B /h f@0", "A /h f@1!"}},
-		{name: "gap/kept file was read again after that version", path: "/h", want: "/h=4",
-			backups: []string{"A /h f@1", "B /h f@0", "A /h f@1", "A /h f@1!"}},
-		{name: "gap/kept file is from a backup that is gone", path: "/h", want: "/h=3",
-			backups: []string{"A /h f@0", "B /h f@1", "A /h f@2!"}},
-		{name: "gap/kept file is from a backup that ended later", path: "/h", want: "/h=3",
-			backups: []string{"A /h slow f@1", "B /h f@0", "A /h f@1!"}},
-		{name: "gap/kept file differs, and the backup before that version is damaged", path: "/h", want: "/h=3 !damage",
-			backups: []string{"A /h damaged", "B /h f@0", "A /h f@1!"}},
-		{name: "gap/kept file differs, and the backup after that version is damaged", path: "/h", want: "/h=4 !damage",
-			backups: []string{"A /h f@1", "B /h f@0", "A /h damaged", "A /h f@1!"}},
-		{name: "gap/kept file is the same, so a damaged old backup does not matter", path: "/h", want: "/h=3",
-			backups: []string{"A /h damaged", "B /h f@1", "A /h f@1!"}},
-		{name: "gap/kept file differs, and a backup after that version lacks it", path: "/h", want: "/h=4",
-			backups: []string{"A /h f@1", "B /h f@0", "A /h g@1", "A /h f@1!"}},
-		{name: "gap/kept file is left out now, so a damaged old backup does not matter", path: "/h", want: "/h=3",
-			backups: []string{"A /h damaged", "B /h f.tmp@0", "A /h f.tmp@1!"}},
-		{name: "gap/unread file is saved elsewhere", path: "/h", want: "/h=2 !newer 1",
-			backups: []string{"A /h f@1 g@1", "B /h f@? g@2"}},
-		{name: "gap/next machine lacks an unread file", path: "/h", want: "/h=3 !newer 1",
+		{name: "succession/the restored backup lacked a file", path: "/h", want: "/h=3 !unrestored 1",
 			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
-		{name: "gap/damaged backup may have an unread file", path: "/h", want: "/h=3 !damage",
-			backups: []string{"A /h =1 damaged", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
-		{name: "gap/next machine has got an unread file", path: "/h", want: "/h=3",
-			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 f@1 g@3"}},
-		{name: "gap/next machine lacks a file behind a kept one", path: "/h/card", want: "/h/card=4 !newer 2",
-			backups: []string{"A /h =1 card/f@1", "B /h =1 card/f@1 card/g@2", "A /h =1 card@1! card/f@1!",
-				"A /h =2 seen3 card/f@1 card/new@4"}},
-		{name: "gap/next machine has deleted a kept file", path: "/h/card", want: "/h/card=5",
-			backups: []string{"A /h =1 card/f@1", "B /h =1 card/f@1 card/g@2", "A /h =1 card@1! card/f@1!",
-				"A /h =2 seen3 card/f@1 card/g@2", "A /h =2 seen3 card/g@2 card/new@5"}},
+		{name: "succession/no backup had that file", path: "/h", want: "/h=3",
+			backups: []string{"A /h =1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 g@3"}},
+		{name: "succession/that file has been restored too", path: "/h", want: "/h=3",
+			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 seen1 f@1 g@3"}},
+		{name: "succession/the restored backup had an old copy of a disk", path: "/h/card", want: "/h/card=4 !unrestored 2",
+			backups: []string{"A /h =1 card/f@1", "B /h =1 card/f@1 card/g@2", "A /h =1 -card:1 card/f@1", "A /h =2 seen3 card/f@1"}},
+
+		{name: "unread/later copy elsewhere", path: "/h", want: "/h=3 !newer 2",
+			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1!1"}},
+		{name: "unread/the copy is the latest", path: "/h", want: "/h=3 ~outdated",
+			backups: []string{"B /h f@1", "A /h f@2", "A /h f@2!2"}},
+		{name: "unread/later copy has an earlier mtime", path: "/h", want: "/h=3 !newer 2",
+			backups: []string{"A /h f@1", "B /h f@0", "A /h f@1!1"}},
+		{name: "unread/later copy is the same", path: "/h", want: "/h=3 ~outdated",
+			backups: []string{"A /h f@1", "B /h f@1", "A /h f@1!1"}},
+		{name: "unread/the backup that read it has expired", path: "/h", want: "/h=4 !newer 3",
+			backups: []string{"A /h g@1", "A /h g@1", "B /h f@2!2", "A /h f@1!1"}},
+		{name: "unread/a later snapshot has an earlier copy", path: "/h", want: "/h=4 ~outdated",
+			backups: []string{"B /h f@1", "A /h f@2", "B /h f@1!1", "A /h f@2!2"}},
+		{name: "unread/later copy is damaged", path: "/h", want: "/h=3 !damage ~outdated",
+			backups: []string{"A /h f@1", "B /h damaged", "A /h f@1!1"}},
+		{name: "unread/old backups are not read", path: "/h", want: "/h=3 ~outdated",
+			backups: []string{"B /h damaged", "A /h f@1", "A /h f@1!2"}},
+		{name: "unread/offline copy and the one within reach", path: "/h", want: "/h=4 !newer 3 !newer 2",
+			backups: []string{"A /h f@1", "B /h f@2", "C /h offline f@3", "A /h f@1!1"}},
+		{name: "unread/a named backup only states its date", path: "/h", named: 3, want: "/h=3 ~outdated",
+			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1!1"}},
+		{name: "unread/outside the requested path", path: "/h/g", want: "/h/g=3",
+			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1!1 g@3"}},
+		{name: "unread/file is saved elsewhere", path: "/h", want: "/h=2 !newer 1",
+			backups: []string{"A /h f@1 g@1", "B /h f@? g@2"}},
+		{name: "unread/disk without a copy", path: "/h", want: "/h=1 !not mounted",
+			backups: []string{"A /h -card f@1"}},
+		{name: "unread/disk with a copy elsewhere", path: "/h", want: "/h=2 !not mounted 1",
+			backups: []string{"A /h card/f@1", "B /h -card f@1"}},
+		{name: "unread/file on a disk is older elsewhere", path: "/h/card/f", want: "/h/card/f=3 !newer 2",
+			backups: []string{"A /h card/f@1", "B /h card/f@2", "A /h -card:1 card/f@1"}},
+		{name: "unread/file on a disk is not deleted", path: "/h/card/g", until: 3, want: "/h/card/g=2",
+			backups: []string{"A /h card/f@1", "B /h card/f@1 card/g@2", "A /h -card:1 card/f@1"}},
+		{name: "unread/disk is a source of its own", path: "/h", want: "/h=2 /h/card=1",
+			backups: []string{"A /h/card +/h f@1", "A /h +/h/card -card f@1"}},
+		{name: "unread/earlier release, and another target differs", path: "/h", want: "/h=3 !newer 2",
+			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1! old"}},
+		{name: "unread/earlier release with one target", path: "/h", want: "/h=2",
+			backups: []string{"A /h f@1 g@1", "A /h f@1! old"}},
+		{name: "unread/file from a checkpoint", path: "/h/f", want: "/h/f=2 ~unfinished",
+			backups: []string{"A /h f@1", "A /h checkpoint f@1"}},
+
 		{name: "gap/source only offline", path: "/h", want: "/h=1 !no backup",
 			backups: []string{"A /h f@1", "B /h/in offline +/h f@2"}},
 		{name: "gap/never saved", path: "/h/f", want: "never saved",
@@ -358,6 +405,34 @@ func TestChoose(t *testing.T) {
 				t.Errorf("got %q, want %q", got, test.want)
 			}
 		})
+	}
+}
+
+func TestClockWasSetBack(t *testing.T) {
+	const behind, ahead = -20000, 20000 // days
+	tests := []struct {
+		days  []int // by the clock, of consecutive backups
+		until int
+		want  string
+	}{
+		{[]int{2, 20, behind, 30}, 5, "/h=1"},
+		{[]int{2, 20, behind, 30}, 20, "/h=2"},
+		{[]int{2, 20, behind, 30}, 25, "/h=2 !newer 3"},
+		{[]int{2, 20, behind, 30}, 31, "/h=4"},
+		{[]int{2, 20, behind, 30}, behind, "/h=3"},
+		{[]int{2, ahead, 20}, 5, "/h=1"},
+		{[]int{2, ahead, 20}, 25, "/h=3"},
+	}
+	for _, test := range tests {
+		backups := parse(t, []string{"A /h f@1", "A /h f@2", "A /h f@3", "A /h f@4"}[:len(test.days)])
+		for i, b := range backups {
+			b.Time = day(test.days[i])
+			b.SetOrder(day(ahead + i))
+		}
+		got := describe(Choose(t.Context(), backups, Request{Path: filepath.FromSlash("/h"), Until: day(test.until)}))
+		if got != test.want {
+			t.Errorf("%v at day %d: got %q, want %q", test.days, test.until, got, test.want)
+		}
 	}
 }
 

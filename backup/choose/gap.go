@@ -18,7 +18,10 @@ import (
 type Gap struct {
 	report.Gap
 	Path  string // has newer or missing files in Other
-	Other Backup // has these files; set for the kind Newer, and perhaps for NoBackup and Unfinished
+	Other Backup // has these files, if such a backup is known
+
+	// OnlyMissing means that Other may also have older versions than the plan, so it must not replace any file.
+	OnlyMissing bool
 }
 
 func newGap(kind report.GapKind, format string, args ...any) Gap {
@@ -58,15 +61,14 @@ func Unreadable(b Backup, err error) Gap {
 // must be the part for the requested path.
 func (c *chooser) findGaps(ctx context.Context, parts []Part) (gaps []Gap) {
 	for _, p := range parts {
-		c.noteUnfinished(ctx, p)
-		c.noteOmitted(ctx, p)
+		c.noteUnread(ctx, p)
 	}
 	if !c.onlyNamed {
 		c.noteUnsaved(ctx, parts[0])
 		for _, p := range parts {
 			c.noteNewer(ctx, p)
-			c.notePredecessors(ctx, p)
-			c.noteCarriedOver(ctx, p, p.Backup, newestElsewhere(c.all, p.Backup))
+			c.noteMisdated(ctx, p)
+			c.noteUnrestored(ctx, p)
 		}
 	}
 
@@ -109,21 +111,36 @@ func (c *chooser) noteUnfinished(ctx context.Context, p Part) {
 	c.gaps = append(c.gaps, g)
 }
 
-// noteOmitted records a warning if p.Backup skipped any files under p.Path because the target was full. Those files
-// may be missing or outdated after the restore.
-func (c *chooser) noteOmitted(ctx context.Context, p Part) {
-	if !p.Backup.NoRoom {
+// misdated returns the backups that directly follow last, but are dated before until because a clock was set back. Nothing
+// tells whether they were made before that time. The result is sorted newest first.
+func misdated(backups []Backup, last Backup, until time.Time) []Backup {
+	later := slices.DeleteFunc(newestFirst(backups, time.Time{}), func(b Backup) bool {
+		return !b.Order().After(last.Order()) || last.Time.Equal(until)
+	})
+	for i, b := range slices.Backward(later) {
+		if b.Time.After(until) {
+			return later[i+1:]
+		}
+	}
+	return later
+}
+
+// noteMisdated records a warning if a backup that may be from the requested time has other files than p.
+func (c *chooser) noteMisdated(ctx context.Context, p Part) {
+	i := slices.IndexFunc(c.misdated, func(b Backup) bool { return b.Source == p.Backup.Source })
+	if i < 0 {
+		return
+	}
+	b := c.misdated[i]
+	if _, differs, err := compareAt(ctx, p.Backup, b, p.Name); err == nil && !differs {
 		return
 	}
 
-	paths, err := staleIn(ctx, p.Backup, p.Path)
-	switch {
-	case err != nil:
-		c.gaps = append(c.gaps, Unreadable(p.Backup, err))
-	case len(paths) > 0:
-		c.gaps = append(c.gaps, newGap(report.NeverSaved,
-			"The target was full during this backup, so %s may be missing or out of date.", human.Count(len(paths), "file")))
-	}
+	g := newGap(report.Newer, "The clock was set back, so a later backup%s is dated %s. It may be the one that you want.",
+		b.offlineSuffix(), when(b.Time))
+	g.Path = p.Path
+	g.Other = b
+	c.gaps = append(c.gaps, g)
 }
 
 // noteUnsaved records a warning for each configured source inside top.Path that has no usable backup.

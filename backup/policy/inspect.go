@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -26,6 +25,9 @@ type Source struct {
 	// Complete returns the source's complete snapshots, oldest first.
 	Complete func() []change.Tree
 
+	// Dismissed is the machine's own record of [snapshot.Exceptions.Dismissed], which may be later than its snapshots.
+	Dismissed time.Time
+
 	// Name returns how a local path is shown to the user.
 	Name func(path string) string
 
@@ -42,22 +44,33 @@ type Source struct {
 type Inspection struct {
 	Encrypted change.Finding
 	Deleted   change.Finding
-	Unmounted []change.Finding // the files of disks that were not mounted
-	LastHour  change.Finding   // only if the whole folder was deleted afterwards
-	Err       error            // some earlier states could not be read
+	Dismissed change.Finding // looks encrypted too, but the user has declared that harmless
+	LastHour  change.Finding // only if the whole folder was deleted afterwards
+	Err       error          // some earlier states could not be read
 
-	part choose.Part
-	name func(string) string
+	part  choose.Part
+	name  func(string) string
+	alert *change.Alert      // in the part's snapshot, unless it was dismissed later
+	clean *snapshot.Snapshot // the last one before that alert; may be nil
 }
 
-// Inspect looks for signs of ransomware, for deleted files and for missing disks in the folder that p restores.
+// Inspect looks for signs of ransomware and for deleted files in the folder that p restores.
 func Inspect(ctx context.Context, p choose.Part, source Source) Inspection {
 	x := Inspection{part: p, name: source.Name}
+	now := source.Chosen
+	all := source.Complete()
+	dismissed := source.Dismissed
+	for _, t := range append(slices.Clip(all), now) {
+		if t.Dismissed.After(dismissed) {
+			dismissed = t.Dismissed
+		}
+	}
+	if now.Order().After(dismissed) {
+		x.findAlert(all, now)
+	}
 	if !p.Entry.Dir() || p.Backup.Single {
 		return x
 	}
-	now := source.Chosen
-	all := source.Complete()
 	earlier := change.Window(all, now, change.Lookback)
 
 	excluded := func(string, int64) bool { return false }
@@ -72,10 +85,6 @@ func Inspect(ctx context.Context, p choose.Part, source Source) Inspection {
 	o := change.Options{
 		Folder:  p.Name,
 		LeftOut: func(name string, size int64) bool { return p.Skips(name, true) || excluded(name, size) },
-
-		// A snapshot that is missing a mounted disk is marked partial. If it is not, the user has accepted the disk's
-		// absence.
-		MountsMayGo: !now.Partial,
 	}
 
 	var errs [4]error
@@ -84,11 +93,18 @@ func Inspect(ctx context.Context, p choose.Part, source Source) Inspection {
 	if p.Deleted {
 		x.LastHour, errs[2] = change.Deleted(ctx, change.Window(earlier, now, deletionTime), now, o)
 	}
-	x.Unmounted, errs[3] = change.Unmounted(ctx, all, now, o)
 
-	// Snapshots from 1.0.0-rc.1 do not record a missing disk, but the search for deletions usually comes across it.
-	if len(x.Unmounted) == 0 && len(x.Deleted.Unreachable) > 0 {
-		x.Unmounted = []change.Finding{x.Deleted}
+	// Only what has been encrypted since a dismissal counts. Malware can dismiss too, though, so not if most files are hit.
+	if found := x.Encrypted; found.LooksEncrypted() && found.Before.Order().Before(dismissed) {
+		since := slices.DeleteFunc(slices.Clone(earlier), func(t change.Tree) bool { return t.Order().Before(dismissed) })
+		x.Encrypted, errs[3] = change.Encrypted(ctx, since, now, o)
+		switch {
+		case x.Encrypted.LooksEncrypted():
+		case 2*int64(found.Encrypted) > found.Before.Stats.Files:
+			x.Encrypted = found
+		default:
+			x.Dismissed = found
+		}
 	}
 
 	// The cache need not have the old directories of an offline target.
@@ -99,6 +115,55 @@ func Inspect(ctx context.Context, p choose.Part, source Source) Inspection {
 		}
 	}
 	return x
+}
+
+// findAlert takes the alert from the snapshot now, unless its files are those from before the attack.
+func (x *Inspection) findAlert(all []change.Tree, now change.Tree) {
+	x.alert = change.AlertOf(now.Snapshot)
+	if x.alert == nil {
+		return
+	}
+	for _, t := range slices.Backward(all) {
+		if t.Order().After(x.alert.Before.Order) {
+			continue
+		}
+		x.clean = t.Snapshot
+		x.alert.Before = change.Ref{ID: t.ID, Time: t.Time, Order: t.Order()}
+		if t.Same(now) {
+			x.alert = nil
+		}
+		return
+	}
+}
+
+// OpenAlert returns the ransomware alert that applies to the part, or nil. That is the one in its snapshot, or else what
+// the search has found.
+func (x *Inspection) OpenAlert() *change.Alert {
+	if x.alert != nil || !x.Encrypted.LooksEncrypted() {
+		return x.alert
+	}
+	found := x.Encrypted.Alert(x.part.Backup.Source)
+	found.Time = x.part.Backup.Time
+	return &found
+}
+
+// Alerted describes the alert that was open when the part's snapshot was made, unless the search has found the attack too.
+func (x *Inspection) Alerted() (loss Loss, ok bool) {
+	if x.alert == nil || x.Encrypted.LooksEncrypted() {
+		return Loss{}, false
+	}
+	return Loss{Gap: x.alert.Caution(), Before: x.clean}, true
+}
+
+// FalseAlarm returns a note about the files that look encrypted although the user has dismissed their alert.
+func (x *Inspection) FalseAlarm() (note report.Gap, ok bool) {
+	found := x.Dismissed
+	if !found.LooksEncrypted() {
+		return note, false
+	}
+	text := fmt.Sprintf("%s in %s have looked encrypted since the backup from %s. You dismissed that alert.",
+		human.Count(found.Encrypted, "file"), x.name(x.part.Path), human.When(found.Before.Time, time.Now()))
+	return report.Gap{Kind: report.Ransomware, Text: text}, true
 }
 
 // Loss describes files that a part lacks, or has only in encrypted form. Its Hint is empty, because the remedy depends
@@ -132,29 +197,4 @@ func (x *Inspection) Deletion(found change.Finding) Loss {
 	text := fmt.Sprintf("%s that %s had %s %s deleted.", human.Count(files, "file"), x.name(x.part.Path),
 		human.When(found.Before.Time, time.Now()), verb)
 	return Loss{Gap: report.Gap{Kind: report.Deleted, Text: text}, Before: found.Before.Snapshot, Single: files == 1}
-}
-
-// MissingDisks describes each disk whose files the part lacks because the disk was not mounted.
-func (x *Inspection) MissingDisks() (losses []Loss) {
-	p := x.part
-	add := func(files, dir string, before *snapshot.Snapshot) {
-		text := fmt.Sprintf("This backup is missing %s in %s because their disk was not mounted.",
-			files, x.name(filepath.Join(p.Backup.Top, dir)))
-		losses = append(losses, Loss{Gap: report.Gap{Kind: report.NotMounted, Text: text}, Before: before})
-	}
-
-	for _, found := range x.Unmounted {
-		for _, missing := range found.Unreachable {
-			add(human.Count(missing.Files, "file"), missing.Folder, found.Before.Snapshot)
-		}
-	}
-
-	// For these disks, no snapshot with their files could be found.
-	for _, dir := range p.Backup.Unmounted {
-		reported := slices.ContainsFunc(x.Unmounted, func(f change.Finding) bool { return f.HasUnreachable(dir) })
-		if Overlap(p.Name, dir) && p.Entry.Dir() && !p.Skips(dir, true) && !reported {
-			add("files", dir, nil)
-		}
-	}
-	return losses
 }

@@ -34,5 +34,8 @@ var ErrStopped = errors.New("the backup was stopped")
 // ErrNeverSaved means that a snapshot contains only the name of a file or directory.
 var ErrNeverSaved = errors.New("it was never saved because no backup could read it or had room for it")
 
+// ErrNotMounted means that a disk inside a source is not mounted.
+var ErrNotMounted = errors.New("its disk is not mounted")
+
 // ErrNoRoom means that a backup has omitted a new or changed file for lack of space.
 var ErrNoRoom = errors.New("the target has no room for it")

@@ -2,6 +2,7 @@ package report
 
 import (
 	"fmt"
+	"time"
 
 	"coffer/internal/advice"
 )
@@ -13,8 +14,12 @@ type Gap struct {
 	Text string      `json:"text"`           // one or more full sentences
 	Hint advice.Hint `json:"hint,omitempty"` // what to do, if there is a remedy
 
-	// Paths lists every file or directory that damage has kept from being restored, whereas Text shows only a few.
+	// Paths lists the files or directories that damage has kept from being restored, of which Text shows only a few, or
+	// the one that the backup did not read.
 	Paths []string `json:"paths,omitempty"`
+
+	// Time is when a backup last read such a path, if that is known.
+	Time time.Time `json:"time,omitzero"`
 }
 
 // GapKind classifies gaps by what the user should do about them. Its values appear in JSON output, and scripts depend
@@ -23,10 +28,11 @@ type GapKind string
 
 // Something is missing from the backups.
 const (
-	Unfinished  GapKind = "unfinished"   // the first backup of a source did not finish
+	Unfinished  GapKind = "unfinished"   // the backup was interrupted
 	NoBackup    GapKind = "no backup"    // a source has no backup
 	NeverSaved  GapKind = "never saved"  // no backup could read a file
 	NotMounted  GapKind = "not mounted"  // the backup lacks the files of a disk that was not mounted
+	Outdated    GapKind = "outdated"     // the backup has an earlier one's copy of a path; this is only ever a note
 	Damage      GapKind = "damage"       // objects at a target are damaged or missing
 	Degraded    GapKind = "degraded"     // parity has repaired damage; this is only ever a note
 	Unstable    GapKind = "unstable"     // a file was changing or unreadable during the backup; this is only ever a note
@@ -36,6 +42,7 @@ const (
 // Another snapshot may be a better choice.
 const (
 	Newer        GapKind = "newer"         // it has newer files
+	Unrestored   GapKind = "unrestored"    // a previous machine made it, and its successor has not restored it
 	Deleted      GapKind = "deleted"       // it has files that were deleted afterwards
 	Ransomware   GapKind = "ransomware"    // it has the originals of files that look encrypted
 	Offline      GapKind = "offline"       // its target is unreachable

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
 	"coffer/backup/report"
 	"coffer/backup/tree"
@@ -47,6 +48,9 @@ type Entry struct {
 	Xattrs map[string][]byte `json:"xattrs,omitempty"`
 	Count  uint64            `json:"-"` // of a directory: number of entries at all depths
 
+	// Content identifies what a file or directory contains. It differs between keys even for the same content.
+	Content []chunk.ID `json:"-"`
+
 	// Changed means that the file changed while it was read, or that it was unreadable and this is its old content.
 	Changed bool `json:"changed,omitempty"`
 
@@ -83,10 +87,14 @@ func entryOf(e *tree.Entry) Entry {
 		Major:   e.Major,
 		Minor:   e.Minor,
 		Count:   e.Count,
+		Content: e.Content,
 		Changed: e.Flags&tree.Changed != 0,
 		Missing: e.Flags&tree.Missing != 0,
 	}
 
+	if e.Type == tree.Dir {
+		out.Content = []chunk.ID{e.Subtree}
+	}
 	if xattrs := e.FileXattrs(); len(xattrs) > 0 {
 		out.Xattrs = make(map[string][]byte, len(xattrs))
 		for _, x := range xattrs {

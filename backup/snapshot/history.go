@@ -57,7 +57,9 @@ func (p *Publisher) chooseHistory(ctx context.Context) error {
 			c.Log.Warn("another machine is writing to this machine's history; starting a new history")
 
 			// The old history belongs to this machine only up to now. m.id chooses the new one.
-			m.Forked = m.Last
+			own := Settled{History: m.History.String(), Path: "/", Order: m.Last}
+			m.Settled = m.succession().merge(Succession{own}).documents()
+			m.Confirmed, m.Restored, m.Forked = nil, nil, time.Time{}
 			m.tick(calendar.Now())
 			m.Earlier = append(m.Earlier, ancestor{ID: m.History, Until: m.Last})
 			m.History = pack.Name{}

@@ -21,7 +21,7 @@ type Pin struct {
 
 // PinAll returns a pin for all snapshots of a source.
 func PinAll(source string) Pin {
-	return Pin{Source: source, To: time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)}
+	return Pin{Source: source, To: endOfTime}
 }
 
 // Pins extracts legacy pins from one machine's snapshots. A pin protects snapshots from expiry. Only release 1.0.0-rc.1

@@ -80,6 +80,7 @@ func TestVersionIgnoresAdditions(t *testing.T) {
 // Key 34 is an array of texts, as FORMAT.md says.
 func TestSourcesEncoding(t *testing.T) {
 	s := &Snapshot{Root: tree.Entry{Name: "root", Type: tree.Dir}, Sources: []string{"/a", "~"}}
+	s.Inferred = true // so that key 34 is the last
 	raw, err := s.encode()
 	if err != nil {
 		t.Fatal(err)

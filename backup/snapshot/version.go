@@ -29,7 +29,8 @@ func (s *Snapshot) version() version {
 	shared.Partial = false
 	shared.Beside = nil
 	shared.NoRoom = false
-	shared.Unmounted = nil
+	shared.unmounted = nil
+	shared.Exceptions = Exceptions{Inferred: true}
 
 	// Encoding succeeds, because s was encoded or decoded before.
 	payload, _ := shared.encode()
@@ -57,9 +58,10 @@ func newestVersions(all []*Snapshot) []*Snapshot {
 		newest.vouchers = slices.Concat(newest.vouchers, s.vouchers)
 
 		// Keep the earliest upload time, so that an attacker's version cannot make a snapshot appear to postdate a
-		// theft.
+		// theft. For the same reason, it must not change the exceptions.
 		if s.storedBy(newest.stored) {
 			newest.stored = s.stored
+			newest.Exceptions = s.Exceptions
 		}
 	}
 	return slices.SortedFunc(maps.Values(byVersion), OldestFirst)

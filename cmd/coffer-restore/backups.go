@@ -32,7 +32,13 @@ type savedFolder struct {
 	lineage int    // equal for the folders whose snapshots were chosen together
 	keyAge  int    // see [policy.Backup]
 
-	newer choose.Backup // another snapshot with newer files of the folder, if there is one
+	others []choose.Gap // files of the folder that only other snapshots have
+}
+
+// offers reports whether g points to another snapshot with files of s, rather than of a source inside it.
+func (s *savedFolder) offers(g choose.Gap) bool {
+	name, inside := s.part.Backup.Inside(g.Path)
+	return inside && !s.part.Skips(name, true) && g.Other.Snapshot != nil && (g.Kind == report.Newer || g.OnlyMissing)
 }
 
 func repoOf(b choose.Backup) *backup.Repo { return b.Repo.(*backup.Repo) }
@@ -42,6 +48,7 @@ func repoOf(b choose.Backup) *backup.Repo { return b.Repo.(*backup.Repo) }
 type contents struct {
 	saved   []savedFolder
 	gaps    []string // in full sentences, without duplicates
+	notes   []string // likewise, but they do not make the restore incomplete
 	earlier []earlierState
 
 	lineages int  // the last value of [savedFolder.lineage]
@@ -197,17 +204,20 @@ func (c *contents) addFolders(ctx context.Context, host string, own []choose.Bac
 			backups = slices.DeleteFunc(slices.Clone(own), func(other choose.Backup) bool { return !b.Continues(other.Snapshot) })
 		}
 
-		s, gaps, ok := c.choose(ctx, machine, b, backups)
+		s, plan, ok := c.choose(ctx, machine, b, backups)
 		if !ok {
 			continue
 		}
-		for _, g := range gaps {
+		for _, note := range plan.Notes {
+			c.notes = append(c.notes, note.Text)
+		}
+		for _, g := range plan.Gaps {
 			// The check below covers all of the machine's sources at once.
 			if g.Kind != report.NoBackup {
 				c.addGap(g.Text)
 			}
-			if g.Kind == report.Newer && g.Path == s.part.Path && s.newer.Snapshot == nil {
-				s.newer = g.Other
+			if s.offers(g) {
+				s.others = append(s.others, g)
 			}
 		}
 		c.saved = append(c.saved, s)
@@ -233,16 +243,16 @@ func (c *contents) addDoubtful(ctx context.Context, doubtful []choose.Backup) {
 // or if the snapshot of an enclosing folder has superseded it.
 func (c *contents) choose(
 	ctx context.Context, machine string, b choose.Backup, backups []choose.Backup,
-) (s savedFolder, gaps []choose.Gap, ok bool) {
+) (s savedFolder, plan choose.Plan, ok bool) {
 	plan, err := choose.Choose(ctx, backups, choose.Request{Path: b.Covers()})
 	if err != nil {
 		c.addGap(choose.Unreadable(b, err).Text)
-		return s, nil, false
+		return s, plan, false
 	}
 
 	p := plan.Parts[0]
 	s = savedFolder{Snapshot: p.Backup.Snapshot, repo: repoOf(p.Backup), part: p, machine: machine, lineage: c.lineages}
-	return s, plan.Gaps, p.Backup.Source == b.Source
+	return s, plan, p.Backup.Source == b.Source
 }
 
 // hiddenBySuccessor reports whether an old machine's backup b is shadowed by its replacement's backup of an enclosing

@@ -14,7 +14,7 @@ import (
 	"coffer/backup/snapshot"
 )
 
-// earlierState is the last backup of a folder before many of its files were deleted, encrypted or unmounted.
+// earlierState is the last backup of a folder before many of its files were deleted or encrypted.
 type earlierState struct {
 	*snapshot.Snapshot
 	repo *backup.Repo
@@ -22,7 +22,7 @@ type earlierState struct {
 	text string // what has happened
 }
 
-// findEarlier checks the folder c.saved[i] for ransomware, mass deletion and missing disks, and records the snapshots
+// findEarlier checks the folder c.saved[i] for ransomware and mass deletion, and records the snapshots
 // from before them in c.earlier. backups holds the trusted backups of its machine, oldest first.
 func (c *contents) findEarlier(ctx context.Context, i int, backups []choose.Backup) {
 	s := c.saved[i]
@@ -44,9 +44,16 @@ func (c *contents) findEarlier(ctx context.Context, i int, backups []choose.Back
 		c.addGap(fmt.Sprintf("Some earlier backups of %s cannot be read: %v.", s.Source, found.Err))
 	}
 
-	losses := found.MissingDisks()
+	if note, ok := found.FalseAlarm(); ok {
+		c.notes = append(c.notes, note.Text)
+	}
+
+	var losses []policy.Loss
 	if loss, ok := found.Suspicious(); ok {
-		losses = slices.Insert(losses, 0, loss)
+		losses = append(losses, loss)
+	}
+	if loss, ok := found.Alerted(); ok {
+		losses = append(losses, loss)
 	}
 	for _, loss := range losses {
 		known := slices.IndexFunc(c.earlier, func(e earlierState) bool { return e.of == i && e.Snapshot == loss.Before })

@@ -14,15 +14,19 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"golang.org/x/term"
 
+	"coffer/backup/choose"
 	"coffer/backup/osfs"
+	"coffer/backup/policy"
 	"coffer/backup/report"
 	"coffer/backup/restore"
+	"coffer/backup/snapshot"
 	"coffer/internal/ask"
 	"coffer/internal/collector"
 	"coffer/internal/errhint"
@@ -171,7 +175,7 @@ func (r *restorer) restore(ctx context.Context, all contents, to string) error {
 	}
 	failed += unwritten
 
-	for _, text := range all.gaps {
+	for _, text := range slices.Concat(all.notes, all.gaps) {
 		say("! %s", text)
 	}
 	if err := restoreNewer(ctx, all, to); err != nil {
@@ -323,28 +327,41 @@ func restoreEarlier(ctx context.Context, all contents, to string) (failed int, e
 	return failed, nil
 }
 
-// restoreNewer handles folders whose newest files are not in the snapshot chosen for the restore. It restores a second
+// restoreNewer handles the paths whose newest files are not in the snapshot chosen for the restore. It restores a second
 // copy of each under "Newer files", from the snapshot that has them. This is automatic because the user cannot select
 // snapshots in this program.
 func restoreNewer(ctx context.Context, all contents, to string) error {
 	for _, s := range all.saved {
-		later := s.newer
-		if later.Snapshot == nil {
-			continue
-		}
+		for i, g := range s.others {
+			// Copies of the same path must not replace each other.
+			root := filepath.Join(to, "Newer files")
+			overlaps := func(earlier choose.Gap) bool { return policy.Overlap(earlier.Path, g.Path) }
+			if slices.ContainsFunc(s.others[:i], overlaps) {
+				root += fmt.Sprintf(" (%d)", i+1)
+			}
 
-		// The gap comes from this path, so the later backup covers it.
-		name, _ := later.Inside(s.part.Path)
-		dir := s.extraCopyIn(filepath.Join(to, "Newer files"))
-		options := restore.Options{To: dir, Paths: []string{name}, Strip: true}
-		result, err := repoOf(later).Restore(ctx, later.Snapshot, options)
-		if err != nil {
-			return fmt.Errorf("restoring the newer files of %s: %w", s.Source, err)
+			// The other snapshot may be one of an enclosing folder.
+			top, _ := g.Other.Inside(s.part.Path)
+			name, _ := g.Other.Inside(g.Path)
+			dir := s.extraCopyIn(root)
+			options := restore.Options{To: dir, Paths: []string{top}, Strip: true, Skip: outside(name)}
+			result, err := repoOf(g.Other).Restore(ctx, g.Other.Snapshot, options)
+			if err != nil {
+				return fmt.Errorf("restoring the newer files of %s: %w", s.Source, err)
+			}
+			sayExceptions(result)
+			say("  The newer files of %s are in %s.", s.Source, dir)
 		}
-		sayExceptions(result)
-		say("  The newer files of %s are in %s.", s.Source, dir)
 	}
 	return nil
+}
+
+// outside returns a filter for [restore.Options.Skip] that leaves only the path name and the directories above it.
+func outside(name string) func(string, bool) bool {
+	return func(other string, _ bool) bool {
+		other = path.Join("/", other)
+		return !snapshot.Within(name, other) && !snapshot.Within(other, name)
+	}
 }
 
 const progressWidth = 50

@@ -97,7 +97,7 @@ func TestNamesakes(t *testing.T) {
 	old, heir := machine(t.TempDir()), machine(state)
 	last := save(old, "dear")
 	testfiles.Must(t, snapshot.Continue(state, last, time.Time{}))
-	heir.MarkRestored(last.Source, last.Order(), "")
+	testfiles.Must(t, heir.Settle("", func(all snapshot.Succession) snapshot.Succession { return all.With(last, "/") }))
 	save(heir, "dear Anna")
 	save(old, "dea")
 
@@ -614,8 +614,10 @@ func TestMissingDisk(t *testing.T) {
 	all, err := openBackups(t.Context(), b, newKey, oldKey)
 	testfiles.Must(t, err)
 	to := t.TempDir()
-	testfiles.Must(t, new(restorer).restore(t.Context(), all, to))
-	if got, err := os.ReadFile(filepath.Join(to, "Earlier files", "vm", card, "video")); string(got) != "holiday" {
+	if err := new(restorer).restore(t.Context(), all, to); err == nil {
+		t.Error("the restore succeeds although the folder lacks the disk's files")
+	}
+	if got, err := os.ReadFile(filepath.Join(to, "Newer files", "vm", card, "video")); string(got) != "holiday" {
 		t.Errorf("with both keys: got %q, %v", got, err)
 	}
 

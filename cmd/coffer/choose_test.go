@@ -145,6 +145,9 @@ func TestInnerFolderBehindSymlink(t *testing.T) {
 	p.check(os.Symlink(p.path("disk"), p.path("files/link")))
 	p.run(exitOK, "add", p.path("files/link/photos"))
 	p.run(exitOK, "backup")
+	p.says("missing the contents of ~/files/link", exitIncomplete, "restore", p.path("files"), "--to", t.TempDir())
+	p.run(exitOK, "dismiss", "--left-out", p.path("files/link"))
+	p.run(exitOK, "backup")
 	p.write("disk/photos/cat", "edited")
 
 	p.run(exitOK, "restore", p.path("files"), "--to", p.path("out"))

@@ -6,7 +6,7 @@ import (
 	"coffer/test/need"
 )
 
-const unrestored = "A backup of your previous machine has 1 file that you have not restored."
+const unrestored = "that has not been restored."
 
 // startsWithoutFiles replaces the machine of p with one that backs up a folder in which the file "notes" is missing.
 func (p *person) startsWithoutFiles() *person {

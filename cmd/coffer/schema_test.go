@@ -95,7 +95,7 @@ var problemKindFiles = []string{"internal/problem/kind.go", "machine/checkup/che
 // A script must be able to act on a kind without knowing which command printed it.
 func TestKindsHaveOneMeaning(t *testing.T) {
 	t.Chdir("../..")
-	sameMeaning := []any{"damage", "degraded", "newer coffer", "ransomware"}
+	sameMeaning := []any{"damage", "degraded", "newer coffer", "ransomware", "unrestored"}
 
 	kinds := enumOf(t, reflect.TypeFor[report.GapKind](), "backup/report/gap.go").Enum
 	for _, kind := range enumOf(t, reflect.TypeFor[problem.Kind](), problemKindFiles...).Enum {

@@ -10,7 +10,7 @@ import (
 	"coffer/test/testuser"
 )
 
-const cardWarning = "missing 1 file in ~/files/card because their disk was not mounted"
+const cardWarning = "missing files in ~/files/card because their disk was not mounted"
 
 // losesDisks backs up a disk with one file at each mount point, unmounts the disks, and then backs up to a second
 // target that has never seen them. The test must run in its own namespace.
@@ -45,7 +45,7 @@ func TestRecoverReportsMissingDisks(t *testing.T) {
 	if got := s.Reads("(Which backup|" + cardWarning + ")"); got[0] != cardWarning {
 		t.Fatalf("recover offers to take the whole folder back in time:\n%s", s.Text())
 	}
-	s.Sees("missing 1 file in ~/files/stick")
+	s.Sees("missing files in ~/files/stick")
 	s.Ends(exitIncomplete)
 
 	next.pastesHint(s.Text())
@@ -71,7 +71,9 @@ func TestMissingDiskIsReportedUntilGivenUp(t *testing.T) {
 		p.run(exitOK, "restore", path, "--to", t.TempDir())
 	}
 
-	p.run(exitOK, "dismiss", "--missing-disks")
+	p.says("missing --yes", exitUsage, "dismiss", "--missing-disk", "~/files/media/card")
+	p.says("no disk is missing", exitUsage, "dismiss", "--missing-disk", "~/files/empty", "--yes")
+	p.run(exitOK, "dismiss", "--missing-disk", "~/files/media/card", "--yes")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "restore", "~/files", "--to", t.TempDir())
 }
@@ -83,10 +85,9 @@ func TestMissingDiskStaysGivenUpWithTwoTargets(t *testing.T) {
 	}
 	p := withFiles(t)
 	p.losesDisks("files/card")
-	p.says("exclude its folder: coffer skip", exitIncomplete, "backup")
+	p.says("gone permanently: coffer dismiss --missing-disk", exitIncomplete, "backup")
 
-	p.run(exitOK, "skip", p.path("files/card"))
-	p.run(exitOK, "dismiss", "--missing-disks")
+	p.run(exitOK, "dismiss", "--missing-disk", "~/files/card", "--yes")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "restore", "~/files", "--to", t.TempDir())

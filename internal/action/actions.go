@@ -13,27 +13,30 @@ var (
 	ShowFullStatus  = Action{usage: "coffer status --full"}
 	EditSettings    = Action{usage: "coffer config edit"}
 	TestSettings    = Action{usage: "coffer config test"}
+	AddPing         = Action{usage: "coffer notify ping"}
 	RunService      = Action{usage: "coffer service"}
 	StartService    = Action{usage: "coffer service start"}
 )
 
 // Choosing and saving files.
 var (
-	AddFolder    = Action{usage: "coffer add PATH"}
-	AddCommand   = Action{usage: "coffer add --as PATH -- COMMAND"}
-	AddWithPause = Action{usage: "coffer add PATH --before BEFORE --after AFTER"}
-	RemoveFolder = Action{usage: "coffer remove PATH"}
-	Skip         = Action{usage: "coffer skip [PATTERN]"}
-	SkipIn       = Action{usage: "coffer skip --folder PATH PATTERN"}
-	BackUp       = Action{usage: "coffer backup [PATH]"}
-	Reread       = Action{usage: "coffer backup --reread PATH"}
-	Pause        = Action{usage: "coffer pause"}
-	Resume       = Action{usage: "coffer pause off"}
-	DismissAlert = Action{usage: "coffer dismiss"}
-	GiveUpDisks  = Action{usage: "coffer dismiss --missing-disks"}
-	LeaveOut     = Action{usage: "coffer dismiss --left-out PATH"}
-	LeaveInCloud = Action{usage: "coffer dismiss --cloud-only PATH"}
-	Import       = Action{usage: "coffer import PLACE"}
+	AddFolder        = Action{usage: "coffer add PATH"}
+	AddCommand       = Action{usage: "coffer add --as PATH -- COMMAND"}
+	AddWithPause     = Action{usage: "coffer add PATH --before BEFORE --after AFTER"}
+	RemoveFolder     = Action{usage: "coffer remove PATH"}
+	Skip             = Action{usage: "coffer skip [PATTERN]"}
+	SkipIn           = Action{usage: "coffer skip --folder PATH PATTERN"}
+	BackUp           = Action{usage: "coffer backup [PATH]"}
+	Reread           = Action{usage: "coffer backup --reread PATH"}
+	Pause            = Action{usage: "coffer pause"}
+	Resume           = Action{usage: "coffer pause off"}
+	DismissAlert     = Action{usage: "coffer dismiss"}
+	GiveUpDisk       = Action{usage: "coffer dismiss --missing-disk PATH"}
+	IgnoreUnrestored = Action{usage: "coffer dismiss --unrestored PATH"}
+	KeepBothMachines = Action{usage: "coffer dismiss --both-in-use"}
+	LeaveOut         = Action{usage: "coffer dismiss --left-out PATH"}
+	LeaveInCloud     = Action{usage: "coffer dismiss --cloud-only PATH"}
+	Import           = Action{usage: "coffer import PLACE"}
 )
 
 // Finding and restoring files.

@@ -1,6 +1,7 @@
 package ask
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -19,6 +20,8 @@ var (
 
 // Offer is a flow that the web UI can start.
 type Offer struct {
+	ID string // only needed if several offers have the same subcommand
+
 	// Actions lists the suggested actions for which the web UI shows a button that starts this flow. The flow asks
 	// for their arguments itself. The first action is its command-line equivalent.
 	Actions []action.Action
@@ -34,7 +37,7 @@ type Offer struct {
 }
 
 // Name returns the CLI subcommand that corresponds to o, such as "target add".
-func (o Offer) Name() string { return o.Actions[0].Name() }
+func (o Offer) Name() string { return cmp.Or(o.ID, o.Actions[0].Name()) }
 
 // Performs reports whether o implements the given command. If so, the web UI can show a button in place of the command.
 func (o Offer) Performs(a action.Action) bool { return slices.ContainsFunc(o.Actions, a.Is) }

@@ -10,6 +10,8 @@ const (
 	Failing        Kind = "failing"         // the backups to a target, or of a folder, fail
 	FillingUp      Kind = "filling up"      // a target will soon be full
 	MissingFolder  Kind = "missing"         // a folder does not exist, or its disk is not mounted
+	MissingDisk    Kind = "missing disk"    // a disk inside a folder is not mounted
+	Unrestored     Kind = "unrestored"      // a backup of a previous machine has been neither restored nor declined
 	Unreadable     Kind = "unreadable"      // some files cannot be read
 	Busy           Kind = "busy"            // a database never pauses long enough to be saved
 	Database       Kind = "database"        // a database server or an application is not backed up in a usable form

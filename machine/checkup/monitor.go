@@ -31,7 +31,8 @@ type check struct {
 	timing  problem.Timing
 
 	// Unless the scope is instant, the service repeats the check at the interval every, and whenever the comparable
-	// result of input changes. Without an input function, it does so when the settings are reloaded.
+	// result of input changes. Without an input function, it does so when the settings are reloaded. An instant
+	// check that has an interval reuses its result under the same conditions.
 	scope Scope
 	every time.Duration
 	input func(*machine.Machine) any
@@ -91,8 +92,9 @@ type result struct {
 // Problems returns the machine's problems without blocking. Slow checks contribute the results of their latest run.
 func (x *Monitor) Problems(m *machine.Machine) (all problem.List) {
 	for i := range checks {
-		if c := &checks[i]; c.scope == instant {
-			all = append(all, c.problems(context.Background(), m)...)
+		c := &checks[i]
+		if c.scope == instant && x.isDue(c, m) {
+			all = append(all, x.run(context.Background(), c, m)...)
 		} else {
 			all = append(all, x.result(c).found...)
 		}
@@ -113,15 +115,16 @@ func (x *Monitor) Refresh(ctx context.Context, m *machine.Machine, limit Scope) 
 // minute.
 func (x *Monitor) RunDue(ctx context.Context, m *machine.Machine) {
 	for i := range checks {
-		c := &checks[i]
-		last := x.result(c)
-
-		// This uses the wall clock, because the monotonic one stops while the machine sleeps.
-		expired := time.Now().Round(0).Sub(last.began).Abs() >= c.every
-		if c.scope != instant && (expired || last.input != c.inputOf(m)) {
+		if c := &checks[i]; c.scope != instant && x.isDue(c, m) {
 			x.run(ctx, c, m)
 		}
 	}
+}
+
+func (x *Monitor) isDue(c *check, m *machine.Machine) bool {
+	// This uses the wall clock, because the monotonic one stops while the machine sleeps.
+	last := x.result(c)
+	return time.Now().Round(0).Sub(last.began).Abs() >= c.every || last.input != c.inputOf(m)
 }
 
 func (x *Monitor) result(c *check) result {
@@ -130,16 +133,18 @@ func (x *Monitor) result(c *check) result {
 	return x.results[c]
 }
 
-// run runs c and stores its result, unless it was interrupted.
-func (x *Monitor) run(ctx context.Context, c *check, m *machine.Machine) {
-	began := time.Now()
+// run runs c, and stores and returns its result unless it was interrupted.
+func (x *Monitor) run(ctx context.Context, c *check, m *machine.Machine) problem.List {
+	began, input := time.Now(), c.inputOf(m)
 	found := c.problems(ctx, m)
 	if ctx.Err() != nil {
-		return
+		return nil
 	}
 
-	// The input is read afterwards, because the check itself may have changed it.
-	input := c.inputOf(m)
+	// A slow check may have changed its own input.
+	if c.scope != instant {
+		input = c.inputOf(m)
+	}
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -156,4 +161,5 @@ func (x *Monitor) run(ctx context.Context, c *check, m *machine.Machine) {
 		x.results = make(map[*check]result)
 	}
 	x.results[c] = result{found: found, began: began.Round(0), input: input}
+	return found
 }

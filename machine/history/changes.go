@@ -62,10 +62,10 @@ func (c *Changed) note(name string, x snapshot.Change) {
 // target, the list ends at the first snapshot that is not cached.
 func (l *Listing) Changes(ctx context.Context, path string, until time.Time) (all []Changed, err error) {
 	addedLater := make(map[string]bool) // paths that a later backup adds
+	existed := snapshot.AsOf(l.Backups, until)
 	for i, s := range l.newestFirst(ctx, path) {
 		inside, ok := pathIn(s, path)
-		tooLate := !until.IsZero() && s.Time.After(until)
-		if !ok || tooLate {
+		if !ok || !existed(s) {
 			continue
 		}
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"coffer/backup/change"
 	"coffer/backup/choose"
@@ -14,16 +13,22 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
-	"coffer/internal/human"
 )
 
 // inspect compares the snapshot chosen for p with earlier ones; see [policy.Inspect].
 func (h *History) inspect(ctx context.Context, p Part) policy.Inspection {
+	// If the record is unreadable, a dismissed alert is merely reported again.
+	var local change.Record
+	if h.ofThisMachine() {
+		local, _ = h.Machine.Journal().Read(p.Backup.Source)
+	}
+
 	return policy.Inspect(ctx, p.chosen, policy.Source{
-		Chosen:   p.Repo().Tree(p.Backup),
-		Complete: func() []change.Tree { return h.trees(withoutOfflineCopies(h.backups()), p.Backup.Source) },
-		Name:     config.FolderName,
-		Cached:   func(t change.Tree) bool { return h.holder(t.Snapshot).Away },
+		Dismissed: local.Accepted,
+		Chosen:    p.Repo().Tree(p.Backup),
+		Complete:  func() []change.Tree { return h.trees(withoutOfflineCopies(h.backups()), p.Backup.Source) },
+		Name:      config.FolderName,
+		Cached:    func(t change.Tree) bool { return h.holder(t.Snapshot).Away },
 		Excluded: func(previous *snapshot.Snapshot) func(string, int64) bool {
 			return h.leftOutOf(ctx, previous, p.Backup)
 		},
@@ -73,6 +78,9 @@ func (h *History) lesserFindings(parts []Part, o RestoreOptions, writes bool) (g
 			notes = append(notes,
 				unreadable("Some earlier backups could not be checked for deleted or encrypted files", c.Err))
 		}
+		if note, ok := c.FalseAlarm(); ok {
+			notes = append(notes, note)
+		}
 		if _, suggested := h.suggest(p, o); suggested {
 			continue
 		}
@@ -97,21 +105,8 @@ func (h *History) deletedGap(found change.Finding, p Part, o RestoreOptions) rep
 	return h.withRemedy(p.check.Deletion(found), p, o)
 }
 
-// unmountedGaps warns of each disk whose files the snapshot chosen for p lacks because the disk was not mounted.
-func (h *History) unmountedGaps(p Part, o RestoreOptions) (gaps []report.Gap) {
-	for _, loss := range p.check.MissingDisks() {
-		gaps = append(gaps, h.withRemedy(loss, p, o))
-	}
-	return gaps
-}
-
 // withRemedy returns the gap of loss, with the command that restores p's folder from the snapshot before the loss.
 func (h *History) withRemedy(loss policy.Loss, p Part, o RestoreOptions) report.Gap {
-	if loss.Before == nil {
-		loss.Hint = advice.Say("Look for them on that disk, or at a target that has older backups.")
-		return loss.Gap
-	}
-
 	goal, mode := "get them back", action.RestoreMissing
 	switch {
 	case loss.Kind == report.Ransomware:
@@ -132,22 +127,29 @@ func (h *History) withRemedy(loss policy.Loss, p Part, o RestoreOptions) report.
 // alertGaps warns if the snapshot being restored may be affected by an open ransomware alert. This supplements the
 // restore's own ransomware check, which misses single files, small folders and attacks confined to hidden directories.
 func (h *History) alertGaps(p Part, o RestoreOptions) []report.Gap {
-	if !h.ofThisMachine() {
-		return nil
+	warn := func(g report.Gap, id string) []report.Gap {
+		g.Hint = advice.Do("To restore that one", h.restoreFrom(action.RestoreBackup, o, p.Path, id))
+		return []report.Gap{g}
 	}
-	for _, alert := range h.Machine.Alerts() {
-		if alert.Source != p.Backup.Source || h.predates(p.Backup, alert) {
-			continue
+
+	// This machine's alert also covers the snapshots that were made before the attack was noticed.
+	if h.ofThisMachine() {
+		for _, alert := range h.Machine.Alerts() {
+			if alert.Source == p.Backup.Source && !h.predates(p.Backup, alert) {
+				return warn(alert.Caution(), alert.Before.ID)
+			}
 		}
-		return []report.Gap{{
-			Kind: report.Ransomware,
-			Text: fmt.Sprintf("This backup of %s may contain files encrypted by ransomware. "+
-				"The last backup before the first sign is from %s.", alert.Source, human.When(alert.Before.Time,
-				time.Now())),
-			Hint: advice.Do("To restore that one", h.restoreFrom(action.RestoreBackup, o, p.Path, alert.Before.ID)),
-		}}
 	}
-	return nil
+
+	switch loss, ok := p.check.Alerted(); {
+	case !ok:
+		return nil
+	case loss.Before == nil:
+		loss.Hint = advice.Say("Look for that one at another target.")
+		return []report.Gap{loss.Gap}
+	default:
+		return warn(loss.Gap, loss.Before.ID)
+	}
 }
 
 // predates reports whether snapshot s holds the files from before the attack that raised the alert. A later snapshot

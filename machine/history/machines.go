@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"coffer/backup/choose"
 	"coffer/backup/policy"
 	"coffer/backup/snapshot"
 )
@@ -57,15 +58,14 @@ func LongName(s *snapshot.Snapshot) string { return s.Host + " " + s.History[:8]
 
 func (l *Listing) newest() *snapshot.Snapshot { return l.Backups[len(l.Backups)-1] }
 
-// Newest returns the total files and bytes in the newest snapshot of each source, and the time of the most recent of
-// those snapshots.
+// Newest returns the total files and bytes in the snapshots that a restore would choose, and the time of the most recent
+// of them.
 func (l *Listing) Newest() (files, bytes int64, last time.Time) {
-	seen := make(map[string]bool)
-	for _, s := range slices.Backward(l.Backups) {
-		if seen[s.Source] {
-			continue
-		}
-		seen[s.Source] = true
+	var all []choose.Backup
+	for _, s := range l.Backups {
+		all = append(all, l.candidate(s))
+	}
+	for _, s := range choose.Present(all, time.Time{}) {
 		files += s.Stats.Files
 		bytes += s.Stats.Bytes
 		if s.Time.After(last) {

@@ -133,7 +133,7 @@ func (h *History) Preview(ctx context.Context, o RestoreOptions) (Preview, error
 	writes := s.Missing.Count > 0 || (!o.Missing && s.Withheld.Count+s.Differing.Count > 0)
 	gaps, notes := h.lesserFindings(plan.Parts, o, writes)
 	s.Gaps = append(gaps, s.Gaps...)
-	s.Notes = notes
+	s.Notes = slices.Concat(plan.Notes, notes)
 	return s.Preview, nil
 }
 
@@ -315,7 +315,8 @@ func (h *History) missingGaps(s *survey, parts []Part, o RestoreOptions) []repor
 		gaps = append(gaps, gap)
 	}
 
-	if s.Missing.Count+s.Withheld.Count+len(s.failed) == 0 && len(parts) > 0 {
+	// A predecessor's backup is restored to make sure that nothing is missing, so that is no failure.
+	if s.Missing.Count+s.Withheld.Count+len(s.failed) == 0 && len(parts) > 0 && !h.inherits(parts[0], o) {
 		name := config.FolderName(o.Path)
 		gaps = append(gaps, report.Gap{
 			Kind: report.NothingMissing,

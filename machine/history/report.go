@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"coffer/backup"
 	"coffer/backup/choose"
@@ -38,10 +39,10 @@ func (h *History) addGaps(ctx context.Context, done *Restored, plan Plan, before
 
 // addFindings adds warnings and notes to a restore's result. They mention files that had already been deleted when
 // the restored snapshots were made, and data that was repaired from parity.
-func (h *History) addFindings(done *Restored, parts []Part, o RestoreOptions) {
-	gaps, notes := h.lesserFindings(parts, o, done.Same < done.Files)
+func (h *History) addFindings(done *Restored, plan Plan, o RestoreOptions) {
+	gaps, notes := h.lesserFindings(plan.Parts, o, done.Same < done.Files)
 	done.Gaps = append(gaps, done.Gaps...)
-	done.Notes = slices.Concat(done.Notes, notes, h.repairNotes(h.opened))
+	done.Notes = slices.Concat(plan.Notes, done.Notes, notes, h.repairNotes(h.opened))
 }
 
 // FailedGaps returns a warning for each file that a restore failed to write. Files that are damaged in the backup are
@@ -116,17 +117,22 @@ func (h *History) Unlisted() []report.Gap {
 
 // withHint adds a suggested remedy to g, based on the restore options o.
 func (h *History) withHint(g choose.Gap, o RestoreOptions) report.Gap {
+	goal, mode := "Get them", action.RestoreBackup
+	if g.OnlyMissing {
+		goal, mode = "Get the missing files", action.RestoreMissing
+	}
+
 	switch {
-	case g.Kind == report.Newer && g.Other.Offline != "":
-		g.Hint = advice.Do("Connect it, then get them",
-			h.restoreFrom(action.RestoreBackup, o, g.Path, g.Other.Snapshot.ID))
-	case g.Kind == report.Newer:
-		g.Hint = advice.Do("Get them", h.restoreFrom(action.RestoreBackup, o, g.Path, g.Other.Snapshot.ID))
+	case g.Other.Offline != "":
+		g.Hint = advice.Do("Connect it, then "+strings.ToLower(goal), h.restoreFrom(mode, o, g.Path, g.Other.Snapshot.ID))
+	case g.Other.Snapshot != nil && (g.Kind == report.Newer || g.OnlyMissing):
+		g.Hint = advice.Do(goal, h.restoreFrom(mode, o, g.Path, g.Other.Snapshot.ID))
+	case g.Other.Snapshot != nil:
+		g.Hint = advice.Do("Another backup has some of them", h.restoreFrom(mode, o, g.Path, g.Other.Snapshot.ID))
 	case g.Kind == report.Offline:
 		g.Hint = advice.Say("Connect it to see which files it has.")
-	case g.Other.Snapshot != nil:
-		g.Hint = advice.Do("Another backup has some of them",
-			h.restoreFrom(action.RestoreBackup, o, g.Path, g.Other.Snapshot.ID))
+	case g.Kind == report.NotMounted:
+		g.Hint = advice.Say("Look for them on that disk, or at a target that has older backups.")
 	case g.Kind == report.Damage:
 		g.Hint = checkHint
 	case g.Kind == report.NewerFormat:

@@ -108,8 +108,9 @@ type series struct {
 // series groups l's snapshots by source and repository. A nonzero until excludes snapshots made after that time.
 func (l *Listing) series(until time.Time) []*series {
 	var all []*series
+	existed := snapshot.AsOf(l.Backups, until)
 	for _, s := range l.Backups {
-		if !until.IsZero() && s.Time.After(until) {
+		if !existed(s) {
 			continue
 		}
 

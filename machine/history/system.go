@@ -47,7 +47,7 @@ func coversSystem(path string) bool { return path == "/" || slices.Contains(syst
 // a warning about them. A path inside a system folder is still restored if the user asked for that path or configured
 // it as a source.
 func (h *History) spareSystem(ctx context.Context, plan Plan) Plan {
-	safe := Plan{Gaps: plan.Gaps, Earlier: plan.Earlier}
+	safe := Plan{Gaps: plan.Gaps, Notes: plan.Notes, Earlier: plan.Earlier}
 	for _, p := range plan.Parts {
 		if !coversSystem(p.Path) || p.Repo().Made(p.Backup) {
 			safe.Parts = append(safe.Parts, p)

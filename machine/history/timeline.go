@@ -62,7 +62,7 @@ func (c *TimelineCache) Timeline(ctx context.Context, h *History, source string)
 			continue
 		}
 		g.Go(func() error {
-			o := change.Options{LeftOut: h.leftOutOf(ctx, old.Snapshot, fresh.Snapshot), MountsMayGo: true}
+			o := change.Options{LeftOut: h.leftOutOf(ctx, old.Snapshot, fresh.Snapshot)}
 			summary, err := change.Compare(ctx, old, fresh, o)
 			points[i] = Point{Snapshot: fresh.Snapshot, Before: old.Snapshot, Summary: summary, Err: err}
 			return ctx.Err()

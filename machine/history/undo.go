@@ -11,7 +11,6 @@ import (
 
 	"coffer/backup/report"
 	"coffer/backup/restore"
-	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -55,11 +54,11 @@ func Undo(m *machine.Machine, force bool) (back []string, stay []report.FileErro
 		}
 	}
 
-	// The undo removes files restored from a predecessor machine, so later restores must report them again. Unmark
-	// them first in case it is interrupted.
-	memory := &snapshot.Memory{Dir: m.Settings.StateDir, Log: m.Log}
+	// The undo removes files restored from a predecessor machine, so they must be reported again. Record
+	// that first in case it is interrupted.
+	memory := m.Memory()
 	id := restore.UndoID(undoFile(m))
-	unmarkErr := memory.UnmarkRestored(id)
+	unmarkErr := memory.Unsettle(id)
 
 	r, err := restore.Undo(undoFile(m))
 	for _, moved := range r.Replaced {
@@ -67,7 +66,7 @@ func Undo(m *machine.Machine, force bool) (back []string, stay []report.FileErro
 	}
 
 	// A full disk may have space now.
-	if unmarkErr != nil && memory.UnmarkRestored(id) != nil {
+	if unmarkErr != nil && memory.Unsettle(id) != nil {
 		err = errors.Join(err, fmt.Errorf("restores may not report the files that are now removed: %w", unmarkErr))
 	}
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -259,6 +260,7 @@ func (r *run) rescan(ctx context.Context, res *Result, paths []string) error {
 	options.Stop = nil
 	options.Progress = nil
 	options.Reread = nil
+	options.Mounts = slices.Concat(options.Mounts, res.Mounts)
 
 	now, err := Run(ctx, r.store, options)
 	defer now.Abort()
@@ -272,6 +274,12 @@ func (r *run) rescan(ctx context.Context, res *Result, paths []string) error {
 	res.Groups = mergeNames(now.Groups, res.Groups)
 	res.Partial = res.Partial || now.Partial
 	res.Report.AddErrors(&now.Report)
+
+	top := r.options.Path
+	if now.Single {
+		top = path.Dir(top)
+	}
+	res.Coverage = res.Update(now.Coverage, top, paths)
 	return nil
 }
 
@@ -319,6 +327,7 @@ func (r *run) draft() (*Result, error) {
 	res := &Result{run: r, Incomplete: true, Partial: true, Root: root, Single: r.top.only != "", Beside: halfRead}
 	res.Users, res.Groups = r.ownerNames()
 	res.Report = r.log.Report(r.statistics())
+	res.Coverage = r.coverage.result()
 	return res, nil
 }
 

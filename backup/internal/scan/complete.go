@@ -65,7 +65,7 @@ func (r *run) withoutInvalid(d *dirNode, entries []tree.Entry) []tree.Entry {
 	return slices.DeleteFunc(slices.Clone(entries), func(e tree.Entry) bool {
 		err := e.Check()
 		if err != nil {
-			r.log.Failed(tree.Join(d.path, e.Name), fmt.Errorf("cannot be stored: %w", err))
+			r.failed(d, e.Name, fmt.Errorf("cannot be stored: %w", err), true)
 		}
 		return err != nil
 	})

@@ -9,23 +9,22 @@ import (
 	"coffer/backup/internal/chunk"
 	"coffer/backup/report"
 	"coffer/backup/tree"
-	"coffer/internal/action"
+	"coffer/internal/errhint"
 )
 
 // Unreadable files are carried over from the previous snapshot. Otherwise a failing disk, a permission problem or a
 // missing mount would look like a deletion, and the retention policy would eventually remove the last copies.
 
 var (
-	errUnmounted   = errors.New("is no longer a mount point; keeping its last backup until you mount or unlock it")
-	errUnreachable = errors.New("cannot be mounted: its server or disk may be offline; keeping its last backup")
-	errMountGone   = errors.New("was a mount point and has disappeared; keeping its last backup. " +
-		"If it is gone permanently, exclude it with " + action.Skip.String())
+	errUnmounted   = errhint.Reword(report.ErrNotMounted, "is no longer a mount point; keeping its last backup until you mount or unlock it")
+	errUnreachable = errhint.Reword(report.ErrNotMounted, "cannot be mounted: its server or disk may be offline; keeping its last backup")
+	errMountGone   = errhint.Reword(report.ErrNotMounted, "held a disk and has disappeared; keeping its last backup")
 )
 
 // keepContent replaces e, the entry of an unreadable file, with the file's entry from the previous snapshot. If there
 // is no previous entry or the repository lacks its data, e is marked Missing instead.
 func (r *run) keepContent(e, old *tree.Entry) {
-	if old == nil || old.Flags&tree.Missing != 0 || !r.isStored(old) {
+	if !isSaved(old) || !r.isStored(old) {
 		e.Flags |= tree.Missing
 		e.Size = 0
 		e.Content = nil
@@ -37,48 +36,25 @@ func (r *run) keepContent(e, old *tree.Entry) {
 	e.Flags |= tree.Changed
 }
 
-// unmounted reports whether the directory e was a mount point in the previous snapshot but no longer is, so that its
-// files must be carried over from that snapshot.
-func (s *scanner) unmounted(e, old *tree.Entry) bool {
-	return s.isKeptMount(old) && e.Flags&tree.Mounted == 0
-}
-
-// isKeptMount reports whether the old entry is a mount point whose files must stay in the backup if its disk goes away.
-// Such a directory is not considered deleted on [fs.ErrNotExist], because autofs returns that error when a server is
-// down.
-func (s *scanner) isKeptMount(old *tree.Entry) bool {
-	wasMounted := old != nil && old.Type == tree.Dir && old.Flags&tree.Mounted != 0
-	return wasMounted && !s.options.AllowUnmounted && !s.options.OneFileSystem
-}
-
-// withMountPoints adds the previous snapshot's mount points to a directory listing, since desktops and autofs delete
-// a mount point when its disk goes away.
+// withMountPoints adds the expected mount points to a directory listing, so that the scan notices those that are gone.
 func (s *scanner) withMountPoints(n *dirNode, names []string) []string {
 	// An empty source must stay empty, so that the backup refuses it: its own disk may be missing.
 	if n.parent == nil && len(names) == 0 {
 		return names
 	}
 
-	for i := range n.previous {
-		old := &n.previous[i]
-		if !s.isKeptMount(old) {
-			continue
-		}
-		if at, listed := slices.BinarySearch(names, old.Name); !listed {
-			names = slices.Insert(names, at, old.Name)
+	for _, name := range s.mounts.below(n) {
+		if at, listed := slices.BinarySearch(names, name); !listed {
+			names = slices.Insert(names, at, name)
 		}
 	}
 	return names
 }
 
 // vanished handles a directory entry that no longer exists. Normally it counts as deleted. A missing mount point is
-// instead reported as a failure and keeps its files from the previous snapshot, unless it was empty or is now excluded.
+// instead reported as a failure and keeps its files from the previous snapshot.
 func (s *scanner) vanished(n *dirNode, slot int, name string, old *tree.Entry) error {
-	if !s.isKeptMount(old) || old.Count == 0 {
-		return nil
-	}
-	if n.rules.Match(tree.Join(n.rel, name), true) {
-		s.log.LeftOut(tree.Join(n.path, name))
+	if !s.mounts.leadsToOne(n, name) {
 		return nil
 	}
 	return s.keep(n, slot, name, old, errMountGone)
@@ -100,11 +76,9 @@ func deviceAfterOpen(n *dirNode, dir tree.SourceDir, e *tree.Entry, dev uint64) 
 	return disk.Device()
 }
 
-// checkMounted returns an error if the source was a mount point and is not one any more, unless AllowUnmounted is set.
-func (s *scanner) checkMounted(root *dirNode, prev *tree.Entry) error {
-	wasMounted := prev != nil && prev.Flags&tree.Mounted != 0
-	isMounted := root.self().Flags&tree.Mounted != 0
-	if wasMounted && !isMounted && !s.options.AllowUnmounted {
+// checkMounted returns an error if the source itself is an expected mount point but is not mounted.
+func (s *scanner) checkMounted(root *dirNode) error {
+	if s.mounts.isExpected(root) && root.self().Flags&tree.Mounted == 0 {
 		return fmt.Errorf("is no longer a mount point: %w", report.ErrUnmounted)
 	}
 	return nil
@@ -133,7 +107,7 @@ func (r *run) isStored(old *tree.Entry) bool {
 // keepDir fills in an unreadable or unmounted subdirectory of n from the previous snapshot. If that snapshot lacks it
 // too, its entry e is marked Missing. dir is the open mount point, or a [noDir] if opening failed.
 func (s *scanner) keepDir(n, child *dirNode, e, old *tree.Entry, dir tree.SourceDir) error {
-	if old == nil || old.Flags&tree.Missing != 0 {
+	if !isSaved(old) {
 		e.Flags |= tree.Missing
 		return errors.Join(dir.Close(), s.storeEmptyDir(n, e))
 	}
@@ -168,16 +142,16 @@ func (d noDir) Close() error { return nil }
 // withPreviousNames adds the names from the previous snapshot to an incomplete listing of the directory n. It also
 // marks n as unreadable and reports err, the listing error, unless n is already marked.
 func (s *scanner) withPreviousNames(n *dirNode, prev *tree.Entry, names []string, err error) []string {
+	// With no known names, mark the directory as missing rather than outdated, so that readers do not enter it.
 	self := n.self()
+	wasEmpty := isSaved(prev) && prev.Count == 0
+	missing := err != nil && len(names)+len(n.previous) == 0 && !wasEmpty
 	if !n.unreadable {
 		n.unreadable = true
 		self.Flags |= tree.Changed
-		s.log.Failed(n.path, err)
+		s.failed(n, "", err, missing || !isSaved(prev))
 	}
-
-	// With no known names, mark the directory as missing rather than outdated, so that readers do not enter it.
-	wasEmpty := prev != nil && prev.Count == 0
-	if err != nil && len(names)+len(n.previous) == 0 && !wasEmpty {
+	if missing {
 		self.Flags &^= tree.Changed
 		self.Flags |= tree.Missing
 	}
@@ -196,7 +170,7 @@ func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err e
 
 	// In an unreadable directory, the error was reported once for all names.
 	if !n.unreadable {
-		s.log.Failed(child.path, err)
+		s.failed(n, name, err, !isSaved(old) || (old.Type == tree.File && !s.isStored(old)))
 	}
 	if old == nil || n.rules.Match(child.rel, old.Type == tree.Dir) {
 		return nil
@@ -232,7 +206,7 @@ func (s *scanner) carry(n *dirNode, e *tree.Entry) {
 		s.countKept(e)
 		return
 	}
-	s.log.Failed(tree.Join(n.path, e.Name), errors.New("the repository has lost its content"))
+	s.failed(n, e.Name, errors.New("the repository has lost its content"), true)
 	s.keepContent(e, nil)
 }
 

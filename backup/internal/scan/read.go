@@ -196,8 +196,8 @@ func (r *reader) finishUnreadable(t task, err error) error {
 		if osfs.InUse(err) {
 			err = report.ErrInUse
 		}
-		r.log.Failed(tree.Join(t.node.path, e.Name), err)
 		r.keepContent(e, t.old)
+		r.failed(t.node, e.Name, err, !isSaved(e))
 		r.allBytes.Add(e.Size)
 		r.doneBytes.Add(e.Size)
 	}

@@ -43,6 +43,9 @@ type Options struct {
 	OneFileSystem  bool
 	AllowUnmounted bool // if a disk is not mounted any more, save its mount point as it is now
 
+	// Mounts lists where disks belong, as in [Coverage.Mounts]. The files of one that is not mounted are carried over.
+	Mounts []string
+
 	Reread *reread.Plan // chooses unchanged files that are read again; nil: none
 
 	Budget *Budget // files that it refuses are treated like unreadable ones; may be nil
@@ -81,8 +84,9 @@ type Result struct {
 	Incomplete bool       // a checkpoint: entries that the scan has not reached are as in Parent
 	Beside     []chunk.ID // in a checkpoint: lists of the chunks of half-read files; see [tree.Lists]
 	Report     report.Report
-	run        *run
-	ended      bool // no goroutine of the run reads the old cache any more
+	Coverage
+	run   *run
+	ended bool // no goroutine of the run reads the old cache any more
 }
 
 // Node returns the encoded directory node with the given ID from the caches of this scan and the previous one, or nil
@@ -116,6 +120,7 @@ type run struct {
 	oldCache *local.Trees
 	newCache *local.TreeWriter
 	log      report.Log
+	coverage coverage
 	cacheDir tree.Entry // describes Options.ExcludeDir
 	started  time.Time
 
@@ -203,7 +208,7 @@ func runOnce(ctx context.Context, st *store.Store, o Options) (*Result, error) {
 		return res, err
 	}
 
-	res := &Result{run: r, ended: true, Report: r.log.Report(r.statistics())}
+	res := &Result{run: r, ended: true, Report: r.log.Report(r.statistics()), Coverage: r.coverage.result()}
 	if walkErr != nil {
 		return res, walkErr
 	}

@@ -70,6 +70,7 @@ func (f *fixture) try(with ...func(*Options)) (*Result, error) {
 	o := Options{Path: f.src, Log: zap.NewNop()}
 	if f.last != nil {
 		o.Parent = &f.last.Root
+		o.Mounts = f.last.Mounts
 	}
 	for _, fn := range with {
 		fn(&o)

@@ -13,6 +13,7 @@ import (
 
 	"coffer/backup/osfs"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 )
 
@@ -311,6 +312,7 @@ func (r *reader) keepDatabase(t task, path string) error {
 		}
 	}
 	r.log.Busy(busy)
+	r.coverage.addUnread(snapshot.Unread{Path: t.node.name(e.Name), Reason: snapshot.InUse})
 
 	t.node.logs.Store(e.Name, logs)
 	r.allBytes.Add(t.old.Size - e.Size)

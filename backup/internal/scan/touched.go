@@ -147,8 +147,11 @@ type comparison struct {
 	counts bool
 }
 
-// entries returns the entries of a directory.
+// entries returns the entries of a directory. The zero ID stands for an empty one.
 func (c *comparison) entries(dir chunk.ID) ([]tree.Entry, error) {
+	if dir == (chunk.ID{}) {
+		return nil, nil
+	}
 	return store.ReadDir(dir, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
 		if node := c.result.Node(id); node != nil {
 			return tree.Decode(node)

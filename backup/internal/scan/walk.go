@@ -21,6 +21,7 @@ import (
 type scanner struct {
 	*run
 	tasks     chan<- task
+	mounts    mounts
 	deviceIDs map[uint64]uint64 // see [scanner.stableDeviceID]
 }
 
@@ -114,6 +115,8 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 		return nil, err
 	}
 
+	s.mounts = expectedMounts(s.options, root.rules)
+
 	// From here on, a watchdog detects calls on the source that hang.
 	root.dir = watchedDir{root.dir, s.run, root.path}
 
@@ -128,7 +131,7 @@ func (s *scanner) scan(prev *tree.Entry) (*dirNode, error) {
 
 	// Refuse a folder whose disk is not mounted any more, because all its files would look deleted.
 	if root.only == "" {
-		if err := s.checkMounted(root, prev); err != nil {
+		if err := s.checkMounted(root); err != nil {
 			return root, fmt.Errorf("reading %s: %w", root.path, err)
 		}
 	}
@@ -225,13 +228,17 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 	if isTarget && n.parent == nil {
 		return false, fmt.Errorf("%s: %w", n.path, err)
 	}
-	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.unreadable && !s.isKeptMount(prev)
+	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.unreadable && !s.mounts.isExpected(n)
 	if isTarget || vanished {
 		*n.self() = tree.Entry{}
 		s.dirs.Add(-1)
 
 		// No need to lock the gate: the scanner has not passed this slot, so the parent cannot complete yet.
 		return false, n.parent.done(n.slot)
+	}
+
+	if n.self().Flags&tree.Mounted != 0 && !n.unreadable && n.only == "" && len(names) > 0 {
+		s.coverage.addMount(n.name())
 	}
 
 	// If the listing may be incomplete, keep the names from the previous snapshot.
@@ -560,14 +567,14 @@ func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *
 
 	// The directory was deleted a moment ago, unless it is a mount point that is out of reach.
 	if errors.Is(err, fs.ErrNotExist) {
-		if !s.isKeptMount(old) {
+		if !s.mounts.leadsToOne(n, e.Name) {
 			*e = tree.Entry{}
 			return nil
 		}
 		err = errUnreachable
 	}
 	if err != nil {
-		s.log.Failed(child.path, err)
+		s.failed(n, e.Name, err, !isSaved(old))
 		return s.keepDir(n, child, e, old, noDir{err})
 	}
 	if s.openedShare(n, e, dir) {
@@ -579,9 +586,13 @@ func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *
 	if child.dev != n.dev {
 		child.volume = s.volumeOf(child.path, dir)
 	}
-	if s.unmounted(e, old) {
-		s.log.Failed(child.path, errUnmounted)
-		return s.keepDir(n, child, e, old, dir)
+	if s.mounts.isExpected(child) && e.Flags&tree.Mounted == 0 {
+		// Files in the bare mount point are backed up in either case.
+		hasCopy := isSaved(old) && old.Count > 0
+		s.failed(n, e.Name, errUnmounted, !hasCopy)
+		if hasCopy {
+			return s.keepDir(n, child, e, old, dir)
+		}
 	}
 	return s.enter(n, child, dir, old)
 }
@@ -693,7 +704,7 @@ func (s *scanner) scanSpecial(n *dirNode, e, old *tree.Entry) {
 
 		// A symlink is useless without its target. Missing attributes are only a warning.
 		if e.Type == tree.Symlink && e.Target == "" {
-			s.log.Failed(path, err)
+			s.failed(n, e.Name, err, true)
 			e.Flags |= tree.Missing
 			return
 		}

@@ -1,0 +1,120 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/scan"
+	"coffer/backup/report"
+	"coffer/backup/snapshot"
+	"coffer/backup/tree"
+)
+
+// exceptions returns what is wrong with the result of a scan, except for what [change.Watch.Observe] adds.
+func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
+	unread := slices.Clone(res.Unread)
+	if res.Incomplete {
+		unread = append(unread, snapshot.Unread{Path: "/", Reason: snapshot.Interrupted, Partly: true})
+	} else if x.options.Omitted != nil {
+		for _, name := range x.options.Omitted(&res.Report) {
+			unread = append(unread, snapshot.Unread{Path: name, Reason: snapshot.LeftOut, Missing: true})
+		}
+	}
+
+	// A disk stays expected unless the scan has found that its path is now excluded, empty or no longer a directory.
+	mounts := slices.Clone(res.Mounts)
+	for _, name := range x.mounts {
+		if slices.ContainsFunc(unread, func(u snapshot.Unread) bool { return snapshot.Within(u.Path, name) }) {
+			mounts = append(mounts, name)
+		}
+	}
+	slices.Sort(mounts)
+
+	return snapshot.Exceptions{
+		Unread:     snapshot.DateUnread(unread, x.basis),
+		Mounts:     slices.Compact(mounts),
+		Succession: x.repo.Self().Succession,
+	}
+}
+
+// loadMounts determines where the source has disks. The machine's own list decides, because the parent snapshot knows
+// nothing of the disks that only other targets have seen. The parent helps out if that list is lost or outdated, but not
+// if it comes from a predecessor, which may have had other disks.
+func (x *run) loadMounts(ctx context.Context) error {
+	mounts, listed := x.watch.Mounts()
+	s := x.basis
+	switch {
+	case x.options.Files != nil, s == nil, s.Single, x.parent != nil && !x.repo.Made(s):
+	case s.Inferred:
+		flagged, err := x.flaggedMounts(ctx, "/", &s.Root)
+		if err != nil {
+			return fmt.Errorf("finding the disks of the last backup: %w", err)
+		}
+		mounts = append(mounts, flagged...)
+		for _, u := range s.Unread {
+			if u.Reason == snapshot.NotMounted {
+				mounts = append(mounts, u.Path)
+			}
+		}
+	case s.Order().After(listed):
+		mounts = append(mounts, s.Mounts...)
+	}
+
+	slices.Sort(mounts)
+	x.mounts = slices.Compact(mounts)
+	return nil
+}
+
+// flaggedMounts returns the mount points at and below dir in a snapshot that does not list them.
+func (x *run) flaggedMounts(ctx context.Context, name string, dir *tree.Entry) (mounts []string, err error) {
+	if dir.Flags&tree.Missing != 0 || dir.Count == 0 {
+		return nil, nil
+	}
+	if dir.Flags&tree.Mounted != 0 {
+		mounts = append(mounts, name)
+	}
+
+	// A backup cannot carry over what is in a lost directory anyway.
+	subdirs, err := x.repo.Store.Select(ctx, dir.Subtree, func(e *tree.Entry) bool { return e.Type == tree.Dir })
+	if report.IsLost(err) || errors.Is(err, report.ErrVersion) {
+		return mounts, nil
+	}
+	for i := 0; i < len(subdirs) && err == nil; i++ {
+		var below []string
+		below, err = x.flaggedMounts(ctx, path.Join(name, subdirs[i].Name), &subdirs[i])
+		mounts = append(mounts, below...)
+	}
+	return mounts, err
+}
+
+// countCheckpoint makes the statistics of the checkpoint s describe the files that it contains, rather than those that
+// the scan has found so far. It compares s with the previous snapshot, so its cost depends only on the change.
+func (x *run) countCheckpoint(ctx context.Context, s *snapshot.Snapshot, res *scan.Result) {
+	before := x.counted
+	if before == nil {
+		before = new(snapshot.Snapshot)
+	}
+	read := func(id chunk.ID) ([]byte, error) { return x.repo.Store.NodeData(ctx, id) }
+	difference, err := res.Since(&before.Root, true, read)
+	if err != nil {
+		x.repo.Log.Warn("cannot count the files of a checkpoint", zap.Error(err))
+		return
+	}
+
+	addTotals(&s.Stats, before.Stats, difference.Totals)
+	x.counted = s
+}
+
+// addTotals sets the numbers of entries and bytes in s to the sums of those in before and delta.
+func addTotals(s *report.Statistics, before, delta report.Statistics) {
+	s.Files = max(before.Files+delta.Files, 0)
+	s.Dirs = max(before.Dirs+delta.Dirs, 0)
+	s.Others = max(before.Others+delta.Others, 0)
+	s.Bytes = max(before.Bytes+delta.Bytes, 0)
+}

@@ -1,0 +1,233 @@
+package snapshot
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup/internal/store"
+)
+
+// Exceptions is what a backup knew to be wrong with its own snapshot, so that a restore need not infer it. All paths are
+// relative to the snapshot's root, with a leading slash.
+type Exceptions struct {
+	Unread     []Unread   // sorted by path
+	Mounts     []string   // the disks that the machine expects in this source, whether mounted or not; sorted
+	Succession Succession // of all the machine's sources
+	Alert      *Alert     // the source's open ransomware alert, or nil
+
+	// Dismissed is the order of the last snapshot whose signs of ransomware the user has declared harmless.
+	Dismissed time.Time
+
+	// Inferred marks a snapshot from before 1.0.0-rc.3, which states no exceptions. Unread and Succession are then a
+	// crude reading of its other fields, and Mounts is unknown.
+	Inferred bool
+}
+
+// Unread is a path that a backup did not read. The snapshot has what an earlier backup read there, if anything.
+type Unread struct {
+	Path   string `cbor:"-"`
+	Reason Reason `cbor:"2,keyasint,omitempty"`
+
+	// Order and Time are those of the last backup that read the path for this repository, or zero if that is unknown.
+	Order time.Time `cbor:"3,keyasint,omitzero"`
+	Time  time.Time `cbor:"4,keyasint,omitzero"`
+
+	Missing bool `cbor:"5,keyasint,omitempty"` // there was no earlier copy to carry over
+	Partly  bool `cbor:"6,keyasint,omitempty"` // the entry stands for some of the paths below Path
+}
+
+// Reason says why a backup did not read a path. A reader treats an unknown value like [Unreadable].
+type Reason string
+
+// The reasons.
+const (
+	Unreadable  Reason = ""
+	NotMounted  Reason = "not mounted"
+	InUse       Reason = "in use"
+	NoRoom      Reason = "no room"
+	LeftOut     Reason = "left out"    // the path only leads to files that are stored elsewhere
+	Interrupted Reason = "interrupted" // the snapshot is a checkpoint
+)
+
+// Alert records that many files of a source looked encrypted.
+type Alert struct {
+	Files int       `cbor:"1,keyasint"`
+	Time  time.Time `cbor:"2,keyasint"` // of the backup that raised the alert
+
+	// These fields describe the last snapshot before the first sign, which may be at another target.
+	BeforeID    string    `cbor:"3,keyasint"`
+	BeforeOrder time.Time `cbor:"4,keyasint"`
+	BeforeTime  time.Time `cbor:"5,keyasint"`
+}
+
+// Within reports whether the slash-separated path name is dir or lies below it.
+func Within(dir, name string) bool {
+	rest, ok := strings.CutPrefix(name, strings.TrimSuffix(dir, "/"))
+	return ok && (rest == "" || rest[0] == '/')
+}
+
+// UnreadAt returns the innermost entry of s.Unread that covers name. If there is none, then the backup has read name
+// itself, and the result has the order and time of s.
+func (s *Snapshot) UnreadAt(name string) (u Unread, unread bool) {
+	for _, u := range slices.Backward(s.Unread) {
+		if Within(u.Path, name) {
+			return u, true
+		}
+	}
+	return Unread{Path: name, Order: s.Order().UTC(), Time: s.Time.UTC()}, false
+}
+
+// maxUnread limits [Exceptions.Unread], because every listing downloads every snapshot.
+const maxUnread = 100
+
+// DateUnread turns the paths that a scan did not read into the list for its snapshot. The content of these paths comes
+// from parent, which may be nil, and so do their dates.
+func DateUnread(found []Unread, parent *Snapshot) []Unread {
+	byPath := make(map[string]Unread, len(found))
+	for _, u := range found {
+		if parent != nil {
+			earlier, unread := parent.UnreadAt(u.Path)
+			u.Order, u.Time = earlier.Order, earlier.Time
+
+			// The parent may have stored what lies in a bare mount point, which is no copy of the disk.
+			u.Missing = u.Missing || (unread && earlier.Missing && !earlier.Partly && earlier.Path == u.Path)
+		}
+		byPath[u.Path] = u
+	}
+
+	if parent != nil {
+		inheritOlder(byPath, parent.Unread)
+	}
+	for len(byPath) > maxUnread {
+		collapseDeepest(byPath)
+	}
+	return slices.SortedFunc(maps.Values(byPath), func(a, b Unread) int { return cmp.Compare(a.Path, b.Path) })
+}
+
+// inheritOlder adds the parent's entries that lie inside an unread directory, because they are older than the rest of it.
+func inheritOlder(byPath map[string]Unread, parent []Unread) {
+	for _, earlier := range parent {
+		if _, listed := byPath[earlier.Path]; listed {
+			continue
+		}
+		for dir := earlier.Path; dir != path.Dir(dir); {
+			dir = path.Dir(dir)
+			outer, listed := byPath[dir]
+			if !listed {
+				continue
+			}
+
+			// A checkpoint may already have read the path again.
+			if outer.Reason == Interrupted {
+				earlier.Reason, earlier.Partly = Interrupted, true
+			}
+			byPath[earlier.Path] = earlier
+			break
+		}
+	}
+}
+
+// collapseDeepest replaces the deepest entries with entries for their directories, each of which has the oldest date of
+// those that it stands for. Disks stay listed for as long as possible, because the user acts on them by name.
+func collapseDeepest(byPath map[string]Unread) {
+	depth := func(u Unread) int {
+		if u.Path == "/" {
+			return 0
+		}
+		if u.Reason == NotMounted {
+			return strings.Count(u.Path, "/")
+		}
+		return strings.Count(u.Path, "/") + 1<<16
+	}
+	deepest := 0
+	for _, u := range byPath {
+		deepest = max(deepest, depth(u))
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(byPath)) {
+		u := byPath[name]
+		if depth(u) != deepest {
+			continue
+		}
+		delete(byPath, name)
+		u.Path, u.Partly = path.Dir(name), true
+		if other, listed := byPath[u.Path]; listed {
+			u.Reason, u.Partly = other.Reason, other.Partly
+			u.Missing = u.Missing || other.Missing
+			if other.Order.Before(u.Order) {
+				u.Order, u.Time = other.Order, other.Time
+			}
+		}
+		byPath[u.Path] = u
+	}
+}
+
+// Equal reports whether x and other would be stored identically.
+func (x Exceptions) Equal(other Exceptions) bool {
+	a, errA := store.Encoding.Marshal(x.document())
+	b, errB := store.Encoding.Marshal(other.document())
+	return errA == nil && errB == nil && bytes.Equal(a, b)
+}
+
+// exceptionsDoc is [Exceptions] as it is stored. Paths are byte strings, because they may not be UTF-8.
+type exceptionsDoc struct {
+	Unread     []unreadDoc  `cbor:"1,keyasint,omitempty"`
+	Mounts     [][]byte     `cbor:"2,keyasint,omitempty"`
+	Succession []settledDoc `cbor:"3,keyasint,omitempty"`
+	Alert      *Alert       `cbor:"4,keyasint,omitempty"`
+	Dismissed  time.Time    `cbor:"5,keyasint,omitzero"`
+}
+
+type unreadDoc struct {
+	Name []byte `cbor:"1,keyasint"`
+	Unread
+}
+
+func (x Exceptions) document() *exceptionsDoc {
+	d := &exceptionsDoc{Succession: x.Succession.documents(), Alert: x.Alert, Dismissed: x.Dismissed.UTC()}
+	for _, u := range x.Unread {
+		d.Unread = append(d.Unread, unreadDoc{[]byte(u.Path), u})
+	}
+	for _, name := range x.Mounts {
+		d.Mounts = append(d.Mounts, []byte(name))
+	}
+	return d
+}
+
+func (d *exceptionsDoc) decode() Exceptions {
+	x := Exceptions{Succession: successionOf(d.Succession), Alert: d.Alert, Dismissed: d.Dismissed}
+	for _, u := range d.Unread {
+		u.Path = rooted(u.Name)
+		x.Unread = append(x.Unread, u.Unread)
+	}
+	slices.SortStableFunc(x.Unread, func(a, b Unread) int { return cmp.Compare(a.Path, b.Path) })
+	for _, name := range d.Mounts {
+		x.Mounts = append(x.Mounts, rooted(name))
+	}
+	return x
+}
+
+// rooted cleans a stored path, so that a forged one cannot lead out of the source.
+func rooted(name []byte) string { return path.Clean("/" + string(name)) }
+
+// inferExceptions reads the exceptions of a snapshot from before 1.0.0-rc.3 from its other fields.
+func (s *Snapshot) inferExceptions() Exceptions {
+	x := Exceptions{Inferred: true, Succession: inferSuccession(s.earlier, s.Source, s.seen)}
+	switch {
+	case s.Temporary():
+		// Every checkpoint gets its entry when it is decoded.
+	case s.NoRoom:
+		x.Unread = []Unread{{Path: "/", Reason: NoRoom, Partly: true, Missing: true}}
+	case s.Partial:
+		x.Unread = []Unread{{Path: "/", Partly: true}}
+	}
+	for _, dir := range slices.SortedFunc(slices.Values(s.unmounted), bytes.Compare) {
+		x.Unread = append(x.Unread, Unread{Path: rooted(dir), Reason: NotMounted, Missing: true})
+	}
+	return x
+}

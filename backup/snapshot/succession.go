@@ -1,0 +1,283 @@
+package snapshot
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"coffer/backup/internal/chunk"
+)
+
+// Succession says how far a machine has dealt with the snapshots of its predecessors, by restoring or declining them.
+// Whatever lies beyond may hold files that the machine lacks, which its own snapshots would hide from a restore.
+type Succession []Settled
+
+// Settled covers the snapshots of one predecessor up to an order.
+type Settled struct {
+	History string `cbor:"2,keyasint"`           // as in [Snapshot.History]
+	Source  string `cbor:"3,keyasint,omitempty"` // empty: all sources
+
+	// Path is "/", or a path that the restored snapshot had not read. The innermost entry counts.
+	Path  string    `cbor:"-"`
+	Order time.Time `cbor:"4,keyasint,omitzero"`
+
+	// Roots identifies the restored trees, which another target may have under a later order.
+	Roots []chunk.ID `cbor:"5,keyasint,omitempty"`
+}
+
+// endOfTime is later than every order.
+var endOfTime = time.Date(9999, time.December, 31, 0, 0, 0, 0, time.UTC)
+
+func (e Settled) compare(other Settled) int {
+	return cmp.Or(cmp.Compare(e.History, other.History), cmp.Compare(e.Source, other.Source), cmp.Compare(e.Path, other.Path))
+}
+
+// until returns the order up to which the history, source and path of key are settled.
+func (all Succession) until(key Settled) time.Time {
+	var everything, innermost time.Time
+	for _, e := range all {
+		switch {
+		case e.History != key.History:
+		case e.Source == "":
+			everything = e.Order
+		case e.Source == key.Source && Within(e.Path, key.Path):
+			innermost = e.Order
+		}
+	}
+	return latest(everything, innermost)
+}
+
+func latest(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// keyOf returns an entry that identifies the path name in the history and source of s.
+func keyOf(s *Snapshot, name string) Settled {
+	return Settled{History: s.History, Source: s.Source, Path: name}
+}
+
+// Has reports whether any snapshot with the history and source of s is settled.
+func (all Succession) Has(s *Snapshot) bool {
+	return slices.ContainsFunc(all, func(e Settled) bool { return e.History == s.History && e.Source == s.Source })
+}
+
+// Unsettled returns the paths at which s, a snapshot of a predecessor, is later than what has been restored or declined.
+// The path "/" stands for all of it.
+func (all Succession) Unsettled(s *Snapshot) (names []string) {
+	var inner []Settled
+	sameTree := false
+	for _, e := range all {
+		if e.History != s.History || e.Source != s.Source {
+			continue
+		}
+		sameTree = sameTree || slices.Contains(e.Roots, s.Root.Subtree)
+		if e.Path != "/" {
+			inner = append(inner, e)
+		}
+	}
+	if sameTree {
+		return nil
+	}
+	if s.Order().After(all.until(keyOf(s, "/"))) {
+		return []string{"/"}
+	}
+
+	for _, e := range inner {
+		reading, _ := s.UnreadAt(e.Path)
+		if (!reading.Missing || reading.Partly) && reading.Order.After(all.until(e)) {
+			names = append(names, e.Path)
+		}
+	}
+	return names
+}
+
+// With returns what is settled once the path name of the snapshot s has been restored or declined.
+func (all Succession) With(s *Snapshot, name string) Succession {
+	paths := []string{"/"}
+	for _, u := range s.Unread {
+		if u.Reason != LeftOut {
+			paths = append(paths, u.Path)
+		}
+	}
+
+	var more Succession
+	if name == "/" {
+		more = s.Succession.of(s.Source)
+	} else {
+		// Restoring a part settles nothing but the paths that were open.
+		paths = slices.DeleteFunc(all.Unsettled(s), func(open string) bool { return !Within(name, open) })
+	}
+	for _, path := range slices.Compact(paths) {
+		e := keyOf(s, path)
+		reading, _ := s.UnreadAt(path)
+		e.Order = reading.Order
+		if path == "/" {
+			e.Roots = []chunk.ID{s.Root.Subtree}
+		}
+
+		// A checkpoint stands only for the snapshot that it continues.
+		if path == "/" && !s.Temporary() {
+			e.Order = s.Order().UTC()
+		}
+		more = append(more, e)
+	}
+	return all.merge(more)
+}
+
+// Inherit adds what the machine that made s had settled for its source.
+func (all Succession) Inherit(s *Snapshot) Succession { return all.merge(s.Succession.of(s.Source)) }
+
+// Past is like [Succession.With] for all of s, but leaves none of the paths open that s has not read.
+func (all Succession) Past(s *Snapshot) Succession {
+	e := keyOf(s, "/")
+	e.Order, e.Roots = s.Order().UTC(), []chunk.ID{s.Root.Subtree}
+	if s.Temporary() {
+		reading, _ := s.UnreadAt("/")
+		e.Order = reading.Order
+	}
+	return all.Inherit(s).merge(Succession{e})
+}
+
+// Without returns what is settled once the snapshots of a history no longer concern this machine, including future ones.
+func (all Succession) Without(history string) Succession {
+	return all.merge(Succession{{History: history, Path: "/", Order: endOfTime}})
+}
+
+// of returns the entries that apply to a source.
+func (all Succession) of(source string) Succession {
+	return slices.DeleteFunc(slices.Clone(all), func(e Settled) bool { return e.Source != "" && e.Source != source })
+}
+
+// merge returns the sorted entries that settle whatever all or other does.
+func (all Succession) merge(other Succession) (merged Succession) {
+	ours := Succession(slices.SortedFunc(slices.Values(all), Settled.compare))
+	theirs := Succession(slices.SortedFunc(slices.Values(other), Settled.compare))
+	for _, e := range slices.SortedStableFunc(slices.Values(slices.Concat(ours, theirs)), Settled.compare) {
+		e.Order = latest(ours.until(e), theirs.until(e))
+		last := len(merged) - 1
+		switch {
+		case last >= 0 && merged[last].compare(e) == 0:
+			known := merged[last].Roots
+			merged[last].Roots = slices.Concat(known,
+				slices.DeleteFunc(slices.Clone(e.Roots), func(id chunk.ID) bool { return slices.Contains(known, id) }))
+		case e.Path == "/" || e.Order.Before(merged.until(e)):
+			merged = append(merged, e)
+		}
+	}
+	return merged
+}
+
+// inferSuccession interprets what releases before 1.0.0-rc.3 recorded for a source: a single order, up to which the last
+// predecessor was settled. An order beyond that predecessor's end declined all of them.
+func inferSuccession(earlier []ancestor, source string, seen time.Time) (all Succession) {
+	for i, a := range earlier {
+		last := len(earlier) - 1
+		if !seen.IsZero() && (i == last || seen.After(earlier[last].Until)) {
+			all = append(all, Settled{History: a.ID.String(), Source: source, Path: "/", Order: seen})
+		}
+	}
+	return all
+}
+
+type settledDoc struct {
+	Name []byte `cbor:"1,keyasint"`
+	Settled
+}
+
+func (all Succession) documents() (docs []settledDoc) {
+	for _, e := range all {
+		docs = append(docs, settledDoc{[]byte(e.Path), e})
+	}
+	return docs
+}
+
+func successionOf(docs []settledDoc) (all Succession) {
+	for _, d := range docs {
+		d.Path = rooted(d.Name)
+		all = append(all, d.Settled)
+	}
+	slices.SortStableFunc(all, Settled.compare)
+	return all
+}
+
+// Succeeds reports whether the machine that wrote s has replaced the one that wrote old. Unlike [Snapshot.Continues], it
+// is also true if that machine made old afterwards.
+func (s *Snapshot) Succeeds(old *Snapshot) bool {
+	return slices.ContainsFunc(s.earlier, func(a ancestor) bool { return a.ID == old.history })
+}
+
+// Predecessor returns the history of the machine that the writer of s has replaced, or "" if there is none.
+func (s *Snapshot) Predecessor() string {
+	if len(s.earlier) == 0 {
+		return ""
+	}
+	return s.earlier[len(s.earlier)-1].ID.String()
+}
+
+// Self returns a placeholder for a snapshot that this machine would make now. Only its history, its predecessors and its
+// [Exceptions.Succession] are set.
+func (x *Memory) Self() (s *Snapshot) {
+	x.view(func(m *machineState) {
+		s = &Snapshot{History: m.History.String(), history: m.History, earlier: m.Earlier}
+		s.Succession = m.succession()
+	})
+	return s
+}
+
+// succession returns what is settled, including the restore that can still be undone.
+func (m *machineState) succession() Succession {
+	all := successionOf(m.Settled).merge(successionOf(m.Undoable))
+	all = all.merge(inferSuccession(m.Earlier, "", m.Forked))
+	for _, legacy := range []map[string]time.Time{m.Confirmed, m.Restored} {
+		for source, seen := range legacy {
+			all = all.merge(inferSuccession(m.Earlier, source, seen))
+		}
+	}
+	return all
+}
+
+// Settle replaces this machine's [Succession] with the result of change, which may only add to it. If undoID is not
+// empty, it identifies the undo log of the restore that is the reason, so that [Memory.Unsettle] can revert the change.
+func (x *Memory) Settle(undoID string, change func(Succession) Succession) error {
+	return x.update(func(m *machineState) {
+		if undoID == "" {
+			m.Settled = change(successionOf(m.Settled)).documents()
+			m.Undoable = change(m.succession()).documents()
+			return
+		}
+
+		// Only the last restore can be undone, so the result of an earlier one is final.
+		if undoID != m.UndoID {
+			m.Settled, m.UndoID = m.succession().documents(), undoID
+		}
+		m.Undoable = change(m.succession()).documents()
+	})
+}
+
+// Unsettle reverts what [Memory.Settle] has recorded with undoID. If that is nothing, it writes nothing and cannot fail.
+func (x *Memory) Unsettle(undoID string) error {
+	recorded := false
+	x.view(func(m *machineState) {
+		recorded = undoID != "" && undoID == m.UndoID && len(m.Undoable)+len(m.Restored) > 0
+	})
+	if !recorded {
+		return nil
+	}
+
+	return x.update(func(m *machineState) {
+		// Another restore may have ended meanwhile.
+		if undoID == m.UndoID {
+			m.Undoable, m.Restored = nil, nil
+		}
+	})
+}
+
+// Revision returns a value that changes whenever this machine learns anything about its snapshots or predecessors.
+func (x *Memory) Revision() string {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	return string(x.read())
+}

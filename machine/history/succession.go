@@ -1,0 +1,213 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"coffer/backup"
+	"coffer/backup/choose"
+	"coffer/backup/osfs"
+	"coffer/backup/policy"
+	"coffer/backup/restore"
+	"coffer/backup/snapshot"
+	"coffer/backup/tree"
+	"coffer/machine"
+	"coffer/seal"
+)
+
+// Unrestored is a backup that may have files which this machine lacks, because its predecessor made it and the user has
+// neither restored nor declined it.
+type Unrestored struct {
+	choose.Gap
+	Target  string // that has the backup
+	Running bool   // the predecessor made it after this machine had replaced it
+}
+
+// FindUnrestored returns the unrestored backups of m's folders, the newest of each folder first. It reads only the local
+// cache, so it knows what the last listing of each target has shown.
+func FindUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, err error) {
+	self := m.Memory().Self()
+	if self.Predecessor() == "" {
+		return nil, nil
+	}
+	listings, err := trustedListings(ctx, m, self)
+
+	var earlier []choose.Backup
+	for _, l := range listings {
+		for _, s := range l.Backups {
+			if self.Succeeds(s) {
+				earlier = append(earlier, l.candidate(s))
+			}
+		}
+	}
+	for _, f := range m.Settings.Folders {
+		for _, g := range choose.Unrestored(ctx, self, f.Name, earlier) {
+			s := g.Other.Snapshot
+			in := listings[slices.IndexFunc(listings, func(l *Listing) bool { return l.Repo(s) != nil })]
+			running := len(in.Repo(s).Own([]*snapshot.Snapshot{s})) == 0
+			all = append(all, Unrestored{Gap: g, Target: in.Target.Name, Running: running})
+		}
+	}
+	return all, err
+}
+
+// trustedListings returns the cached snapshots that a restore would trust, plus those that a predecessor has made since
+// it was replaced, unless it was stolen or has an old key. The listings that could be read accompany an error.
+func trustedListings(ctx context.Context, m *machine.Machine, self *snapshot.Snapshot) (all []*Listing, failed error) {
+	for _, t := range m.Targets() {
+		if t.State().ID == (seal.ID{}) {
+			continue
+		}
+		repos, err := t.Repositories().Cached()
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("reading the cache of %q: %w", t.Name, err))
+			continue
+		}
+
+		// Gather fails only if the listing does.
+		l, _ := Gather(t, repos, func(r *backup.Repo) ([]*snapshot.Snapshot, error) { return r.Remembered(ctx), nil })
+		l.using = t.State().Using
+		trusted := l.Own()
+		for _, s := range l.Backups {
+			later := self.Succeeds(s) && !self.Continues(s) && !self.KnowsStolen(s)
+			if later && !l.Repo(s).Retired() {
+				trusted = append(trusted, s)
+			}
+		}
+		l.Backups = slices.SortedFunc(slices.Values(trusted), snapshot.OldestFirst)
+		all = append(all, l)
+	}
+	setAsideUnchosen(all)
+	setAside(policy.Overlap, all...)
+	return all, failed
+}
+
+// Decline records that the user does not want the unrestored backups that match, and returns them.
+func Decline(ctx context.Context, m *machine.Machine, match func(Unrestored) bool) (declined []Unrestored, err error) {
+	all, err := FindUnrestored(ctx, m)
+	if err != nil {
+		return nil, err
+	}
+	declined = slices.DeleteFunc(all, func(u Unrestored) bool { return !match(u) })
+	if len(declined) == 0 {
+		return nil, nil
+	}
+
+	return declined, m.Memory().Settle("", func(settled snapshot.Succession) snapshot.Succession {
+		for _, u := range declined {
+			if u.Path == u.Other.Covers() {
+				settled = settled.Past(u.Other.Snapshot)
+			} else {
+				settled = settle(settled, u.Gap)
+			}
+		}
+		return settled
+	})
+}
+
+// settle adds the backup of g, a result of [choose.Unrestored], to what is settled.
+func settle(settled snapshot.Succession, g choose.Gap) snapshot.Succession {
+	return settled.With(g.Other.Snapshot, nameIn(g.Other, g.Path))
+}
+
+// nameIn returns the name of a local path inside b, which is "/" for the whole source even if that is a single file.
+func nameIn(b choose.Backup, path string) string {
+	if filepath.Clean(path) == b.Covers() {
+		return "/"
+	}
+	name, _ := b.Inside(path)
+	return name
+}
+
+// recordInherited takes over what a predecessor knew about the parts that have been restored in place: which of its own
+// predecessors it had dealt with, where it had disks, and its ransomware alerts.
+func (h *History) recordInherited(ctx context.Context, plan Plan, o RestoreOptions, done Restored) (failed error) {
+	journal := h.Machine.Journal()
+	for _, p := range slices.Concat(plan.Parts, plan.spared) {
+		if !h.inherits(p, o) {
+			continue
+		}
+
+		name := nameIn(p.chosen.Backup, p.Path)
+		if name == "/" {
+			failed = errors.Join(failed, journal.Inherit(p.Backup, p.check.OpenAlert()))
+		}
+
+		// With --missing, the user has chosen to keep the files that differ, and is told how many there are.
+		withheld := o.Missing && done.Before.Withheld.Count > 0
+		if !withheld && !done.retryMayHelp() {
+			failed = errors.Join(failed, h.recordRestored(ctx, p, name, o), journal.InheritDisks(p.Backup, name, p.isMounted))
+		}
+	}
+	if failed != nil {
+		return fmt.Errorf("recording what was restored: %w", failed)
+	}
+	return nil
+}
+
+// inherits reports whether a restore puts the files of a predecessor in place with p.
+func (h *History) inherits(p Part, o RestoreOptions) bool {
+	return o.To == "" && h.Machine.Visit == nil && p.chosen.Backup.OnDisk() && h.Machine.Memory().Self().Succeeds(p.Backup)
+}
+
+// isMounted reports whether a disk is mounted where the named directory of p's snapshot belongs on this machine.
+func (p Part) isMounted(name string) bool {
+	path, err := filepath.EvalSymlinks(filepath.Join(p.chosen.Backup.Top, name))
+	if err != nil {
+		return false
+	}
+	e, err := osfs.Stat(path)
+	return err == nil && e.Flags&tree.Mounted != 0
+}
+
+// recordRestored adds the named path of p's snapshot to what is settled, until [Undo] reverts that.
+//
+// A restore of a whole source also settles the same machine's other backups within reach, if they have nothing more to
+// offer. By choosing an earlier backup, the user declines the later ones.
+func (h *History) recordRestored(ctx context.Context, p Part, name string, o RestoreOptions) error {
+	var others []choose.Backup
+	if name == "/" {
+		others = slices.DeleteFunc(h.reachable(ctx), func(b choose.Backup) bool { return b.History != p.Backup.History })
+	}
+	declines := !o.Missing && (!o.At.IsZero() || h.from.Until != "")
+
+	self := h.Machine.Memory().Self()
+	self.Succession = self.Succession.With(p.Backup, name)
+	var also []choose.Gap
+	for range len(others) {
+		gaps := slices.DeleteFunc(choose.Unrestored(ctx, self, p.Backup.Source, others), func(g choose.Gap) bool {
+			declined := declines && g.Other.Order().After(p.Backup.Order())
+			return !declined && !p.chosen.Supersedes(ctx, g)
+		})
+		if len(gaps) == 0 {
+			break
+		}
+
+		// Settling one backup may uncover another.
+		also = append(also, gaps[0])
+		self.Succession = settle(self.Succession, gaps[0])
+	}
+
+	return h.Machine.Memory().Settle(restore.UndoID(undoFile(h.Machine)), func(settled snapshot.Succession) snapshot.Succession {
+		settled = settled.With(p.Backup, name)
+		for _, g := range also {
+			settled = settle(settled, g)
+		}
+		return settled
+	})
+}
+
+// reachable returns this machine's snapshots on all targets that respond, even if h is limited to some of them.
+func (h *History) reachable(ctx context.Context) []choose.Backup {
+	if h.from.Target+h.from.Host+h.from.Until != "" {
+		everything, err := Open(ctx, h.Machine, From{})
+		if err != nil {
+			return nil // so nothing is declined
+		}
+		h = everything
+	}
+	return slices.DeleteFunc(h.backups(), func(b choose.Backup) bool { return b.Offline != "" })
+}
