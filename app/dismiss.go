@@ -2,8 +2,12 @@ package app
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
+	"strings"
 
 	"coffer/backup/choose"
 	"coffer/backup/snapshot"
@@ -81,11 +85,14 @@ func (a *App) GiveUpDisk(ctx context.Context, m *machine.Machine, path string, y
 	return &result, nil
 }
 
-// IgnoreUnrestored declines the previous machines' backups at or below paths, or all of them, so that they are no longer
+// IgnoreUnrestored declines the previous machines' backups of the given paths, or all of them, so that they are no longer
 // reported. They can still be restored.
 func (a *App) IgnoreUnrestored(ctx context.Context, m *machine.Machine, paths []string) (*Dismissed, error) {
 	declined, err := history.Decline(ctx, m, func(u history.Unrestored) bool {
-		return len(paths) == 0 || slices.ContainsFunc(paths, func(path string) bool { return choose.Within(Absolute(path), u.Path) })
+		// A folder inside the path is a question of its own.
+		return len(paths) == 0 || slices.ContainsFunc(paths, func(path string) bool {
+			return choose.Within(u.Other.Covers(), Absolute(path)) && choose.Within(Absolute(path), u.Path)
+		})
 	})
 	if err != nil {
 		return nil, fmt.Errorf("declining the backups of your previous machine: %w", err)
@@ -103,57 +110,84 @@ func (a *App) IgnoreUnrestored(ctx context.Context, m *machine.Machine, paths []
 	return &result, nil
 }
 
-// KeepBothMachines records that the machine which m has replaced stays in use, so that its backups are never reported
-// again. It also stops m's pings, which would hide an outage of that machine from its monitor.
-func (a *App) KeepBothMachines(ctx context.Context, m *machine.Machine) (*Dismissed, error) {
-	other := m.Memory().Self().Predecessor()
-	if other == "" {
-		return nil, Usagef("this machine has not replaced another one")
+// fillUnrestored restores the missing files of path from the backup of a previous machine that the status reports.
+func (a *App) fillUnrestored(ctx context.Context, m *machine.Machine, path string) error {
+	all, err := history.FindUnrestored(ctx, m)
+	if err != nil {
+		return err
 	}
-	unrestored, err := history.FindUnrestored(ctx, m)
+	i := slices.IndexFunc(all, func(u history.Unrestored) bool { return u.Path == Absolute(path) && !u.Running })
+	if i < 0 {
+		a.say("No backup of a previous machine is waiting to be restored.")
+		return nil
+	}
+
+	q := RestoreRequest{Paths: []string{path}, From: history.From{Until: all[i].Fill().ID}}
+	q.Options.Missing = true
+	_, err = a.Restore(ctx, m, q)
+	return err
+}
+
+// KeepBothMachines records that the machine which m has replaced stays in use, so that its backups are never reported
+// again. It also stops the pings that m has inherited, which would hide an outage of that machine from its monitor.
+func (a *App) KeepBothMachines(ctx context.Context, m *machine.Machine) (*Dismissed, error) {
+	other, err := history.LastOfPredecessors(ctx, m)
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(unrestored, func(u history.Unrestored) bool { return u.Running }); i >= 0 {
-		other = unrestored[i].Other.History
+	if other == nil {
+		return nil, Usagef("this machine has not replaced another one")
 	}
 
-	// The pings stop first, so that a failure cannot leave them on without the warning.
-	if err := a.stopPings(ctx, m); err != nil {
+	// The pings stop first, so that a failure cannot leave them on without the warning. After a fork, nothing tells which
+	// machine is the original.
+	if m.Memory().Self().Succession.Forked(other) {
+		a.warn("If both machines ping the same monitor, change that on one of them.")
+	} else if err := a.stopInheritedPings(ctx, m, other); err != nil {
 		return nil, err
 	}
-	err = m.Memory().Settle("", func(settled snapshot.Succession) snapshot.Succession { return settled.Without(other) })
+	err = m.Memory().Settle("", func(settled snapshot.Succession) snapshot.Succession { return settled.Without(other.History) })
 	if err != nil {
 		return nil, fmt.Errorf("recording that both machines are in use: %w", err)
 	}
 
-	var result Dismissed
-	for _, u := range unrestored {
-		if u.Other.History == other {
-			result.add(u.Other.Source)
-		}
-	}
-	a.tell(ask.Success, "The two machines now keep separate backups, and this one no longer reports those of the other.", nil)
-	return &result, nil
+	a.tell(ask.Success, fmt.Sprintf("This machine no longer reports the backups of the other one, %q.", other.Host), nil)
+	return &Dismissed{Folders: other.Sources}, nil
 }
 
-// stopPings removes all monitors from the settings.
-func (a *App) stopPings(ctx context.Context, m *machine.Machine) error {
-	hasPing := func(f config.Folder) bool { return f.PingFile != "" }
-	if m.Settings.Notify.PingFile == "" && !slices.ContainsFunc(m.Settings.Folders, hasPing) {
+// stopInheritedPings removes the monitors from the settings that the machine which made other may ping too.
+func (a *App) stopInheritedPings(ctx context.Context, m *machine.Machine, other *snapshot.Snapshot) error {
+	// If the settings are unreadable, every monitor may be shared.
+	var theirs machine.SavedSettings
+	known := json.Unmarshal(other.Settings, &theirs) == nil
+	isShared := func(file string) bool {
+		name := filepath.Base(file)
+		address, saved := theirs.Secrets[name]
+		own, err := os.ReadFile(file)
+		differs := saved && err == nil && strings.TrimSpace(string(own)) != strings.TrimSpace(address)
+		return file != "" && (!known || (strings.Contains(theirs.Settings, name) && !differs))
+	}
+
+	whole := isShared(m.Settings.Notify.PingFile)
+	folders := slices.DeleteFunc(slices.Clone(m.Settings.Folders), func(f config.Folder) bool { return !isShared(f.PingFile) })
+	if !whole && len(folders) == 0 {
 		return nil
 	}
 
 	err := config.Edit(a.ConfigFile, func(u *config.User) {
-		u.Notify.PingFile = ""
-		for i := range u.Folders {
-			u.Folders[i].PingFile = ""
+		if whole {
+			u.Notify.PingFile = ""
+		}
+		for i, f := range u.Folders {
+			if slices.ContainsFunc(folders, func(shared config.Folder) bool { return shared.Name == f.Name }) {
+				u.Folders[i].PingFile = ""
+			}
 		}
 	})
 	if err != nil {
 		return err
 	}
-	a.tell(ask.Warning, "This machine no longer pings a monitor, because that may belong to the other one.",
+	a.tell(ask.Warning, "This machine no longer pings the monitor of the other one.",
 		advice.Do("To give it a monitor of its own", action.AddPing))
 	return a.ReloadService(ctx, m.Settings)
 }
@@ -179,5 +213,11 @@ func giveUpDiskFlow(configFile, path string) ask.Flow {
 func ignoreUnrestoredFlow(configFile, path string) ask.Flow {
 	return dismissFlow(configFile, func(a *App, ctx context.Context, m *machine.Machine) (*Dismissed, error) {
 		return a.IgnoreUnrestored(ctx, m, []string{path})
+	})
+}
+
+func fillUnrestoredFlow(configFile, path string) ask.Flow {
+	return dismissFlow(configFile, func(a *App, ctx context.Context, m *machine.Machine) (*Dismissed, error) {
+		return nil, a.fillUnrestored(ctx, m, path)
 	})
 }

@@ -91,6 +91,12 @@ func Offers(configFile string) []ask.Offer {
 			ForArg:  func(path string) ask.Flow { return giveUpDiskFlow(configFile, path) },
 		},
 		{
+			ID:      "fill unrestored",
+			Actions: []action.Action{action.FillUnrestored},
+			Button:  "Get the missing files",
+			ForArg:  func(path string) ask.Flow { return fillUnrestoredFlow(configFile, path) },
+		},
+		{
 			ID:      "ignore unrestored",
 			Actions: []action.Action{action.IgnoreUnrestored},
 			Button:  "Ignore that backup",

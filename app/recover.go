@@ -352,10 +352,6 @@ type filesBack struct {
 // it only prints instructions. If a folder fails, putBack records the failure in the result and continues. It stops
 // early only on cancellation or an unreachable target, after which the recovery can be rerun.
 func (a *App) putBack(ctx context.Context, m *machine.Machine, f *RecoverOptions, s *search) (filesBack, error) {
-	if f.NoFiles {
-		return filesBack{postponed: true}, nil
-	}
-
 	var from history.From
 	if !s.stolen.IsZero() {
 		from.Target = m.Targets()[0].Name
@@ -367,6 +363,9 @@ func (a *App) putBack(ctx context.Context, m *machine.Machine, f *RecoverOptions
 	if err != nil {
 		return filesBack{}, err
 	}
+	if f.NoFiles {
+		return filesBack{postponed: true}, h.InheritAlerts()
+	}
 
 	// Only the date tells the user that they have plugged in an outdated disk.
 	files, bytes, last := h.Main.Newest()
@@ -375,8 +374,11 @@ func (a *App) putBack(ctx context.Context, m *machine.Machine, f *RecoverOptions
 	if f.asks {
 		yes, err := a.yes(ctx, "Put your files back now?\n"+contents+
 			` If a different file is in the way, coffer moves it to the folder "Replaced".`)
-		if err != nil || !yes {
-			return filesBack{postponed: true}, err
+		if err != nil {
+			return filesBack{}, err
+		}
+		if !yes {
+			return filesBack{postponed: true}, h.InheritAlerts()
 		}
 	} else {
 		a.note("%s", contents)

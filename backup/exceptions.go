@@ -2,9 +2,7 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"path"
 	"slices"
 
 	"go.uber.org/zap"
@@ -13,7 +11,6 @@ import (
 	"coffer/backup/internal/scan"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/backup/tree"
 )
 
 // exceptions returns what is wrong with the result of a scan, except for what [change.Watch.Observe] adds.
@@ -27,7 +24,7 @@ func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
 		}
 	}
 
-	// A disk stays expected unless the scan has found that its path is now excluded, empty or no longer a directory.
+	// A disk stays expected unless the scan has found that its path is now excluded, empty or gone.
 	mounts := slices.Clone(res.Mounts)
 	for _, name := range x.mounts {
 		if slices.ContainsFunc(unread, func(u snapshot.Unread) bool { return snapshot.Within(u.Path, name) }) {
@@ -47,50 +44,20 @@ func (x *run) exceptions(res *scan.Result) snapshot.Exceptions {
 // nothing of the disks that only other targets have seen. The parent helps out if that list is lost or outdated, but not
 // if it comes from a predecessor, which may have had other disks.
 func (x *run) loadMounts(ctx context.Context) error {
-	mounts, listed := x.watch.Mounts()
+	mounts, changed := x.watch.Mounts(ctx)
 	s := x.basis
-	switch {
-	case x.options.Files != nil, s == nil, s.Single, x.parent != nil && !x.repo.Made(s):
-	case s.Inferred:
-		flagged, err := x.flaggedMounts(ctx, "/", &s.Root)
+	ownFolder := x.options.Files == nil && s != nil && !s.Single && (x.parent == nil || x.repo.Made(s))
+	if ownFolder && s.Order().After(changed) {
+		more, err := x.repo.Tree(s).MountPoints(ctx)
 		if err != nil {
 			return fmt.Errorf("finding the disks of the last backup: %w", err)
 		}
-		mounts = append(mounts, flagged...)
-		for _, u := range s.Unread {
-			if u.Reason == snapshot.NotMounted {
-				mounts = append(mounts, u.Path)
-			}
-		}
-	case s.Order().After(listed):
-		mounts = append(mounts, s.Mounts...)
+		mounts = append(mounts, more...)
 	}
 
 	slices.Sort(mounts)
 	x.mounts = slices.Compact(mounts)
 	return nil
-}
-
-// flaggedMounts returns the mount points at and below dir in a snapshot that does not list them.
-func (x *run) flaggedMounts(ctx context.Context, name string, dir *tree.Entry) (mounts []string, err error) {
-	if dir.Flags&tree.Missing != 0 || dir.Count == 0 {
-		return nil, nil
-	}
-	if dir.Flags&tree.Mounted != 0 {
-		mounts = append(mounts, name)
-	}
-
-	// A backup cannot carry over what is in a lost directory anyway.
-	subdirs, err := x.repo.Store.Select(ctx, dir.Subtree, func(e *tree.Entry) bool { return e.Type == tree.Dir })
-	if report.IsLost(err) || errors.Is(err, report.ErrVersion) {
-		return mounts, nil
-	}
-	for i := 0; i < len(subdirs) && err == nil; i++ {
-		var below []string
-		below, err = x.flaggedMounts(ctx, path.Join(name, subdirs[i].Name), &subdirs[i])
-		mounts = append(mounts, below...)
-	}
-	return mounts, err
 }
 
 // countCheckpoint makes the statistics of the checkpoint s describe the files that it contains, rather than those that

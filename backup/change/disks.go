@@ -1,10 +1,16 @@
 package change
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"time"
 
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/backup/tree"
 )
 
 // The machine keeps one list of mount points for each source. Every backup hands it to the scanner and copies it into its
@@ -46,7 +52,7 @@ func (r Record) MissingDisks() (names []string) {
 }
 
 // Mounts returns the source's mount points. Only a snapshot that is later than the returned order can know of others.
-func (w *Watch) Mounts() (names []string, changed time.Time) {
+func (w *Watch) Mounts(ctx context.Context) (names []string, changed time.Time) {
 	if w == nil {
 		return nil, changed
 	}
@@ -56,7 +62,54 @@ func (w *Watch) Mounts() (names []string, changed time.Time) {
 		names = append(names, string(d.Path))
 	}
 	w.mounts = slices.Clone(names)
+
+	// After an upgrade, each repository may know of other disks.
+	if r.Upgraded {
+		for _, repo := range append([]*snapshot.Catalog{w.repo}, w.others()...) {
+			own := w.trees(repo, repo.Past(repo.Remembered(ctx)), w.source)
+			if last := len(own) - 1; last >= 0 && repo.Made(own[last].Snapshot) {
+				found, err := own[last].MountPoints(ctx)
+				w.warn(err)
+				names = append(names, found...)
+			}
+		}
+	}
 	return names, r.DisksChanged
+}
+
+// MountPoints returns where the machine expected disks when it made t. For a snapshot that does not list them, it reads
+// all directories, and skips those that are lost. The result is incomplete after an error.
+func (t Tree) MountPoints(ctx context.Context) (names []string, err error) {
+	if !t.Inferred {
+		return t.Mounts, nil
+	}
+	for _, u := range t.Unread {
+		if u.Reason == snapshot.NotMounted {
+			names = append(names, u.Path)
+		}
+	}
+
+	var walk func(name string, dir *tree.Entry) error
+	walk = func(name string, dir *tree.Entry) error {
+		if !isDir(dir) || dir.Count == 0 {
+			return nil
+		}
+		if dir.Flags&tree.Mounted != 0 {
+			names = append(names, name)
+		}
+		subdirs, err := store.ReadDir(dir.Subtree, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+			return t.node(ctx, id, isDir)
+		})
+		if report.IsLost(err) || errors.Is(err, report.ErrVersion) {
+			return nil
+		}
+		for i := 0; i < len(subdirs) && err == nil; i++ {
+			err = walk(tree.Join(name, subdirs[i].Name), &subdirs[i])
+		}
+		return err
+	}
+	err = walk("/", &t.Root)
+	return names, err
 }
 
 // RecordMounts updates the list of mount points from s, which is about to be published, and from the paths that its scan
@@ -67,6 +120,7 @@ func (w *Watch) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) {
 		return
 	}
 	w.warn(w.journal.update(w.source, func(r *Record) {
+		r.Upgraded = false
 		r.removeDisks(s.Order(), func(d disk) bool {
 			return slices.Contains(w.mounts, string(d.Path)) && !slices.Contains(s.Mounts, string(d.Path))
 		})
@@ -75,8 +129,13 @@ func (w *Watch) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) {
 				r.Disks = append(r.Disks, disk{Path: []byte(name)})
 			}
 
-			// A checkpoint has not seen every disk, and a later backup knows better.
+			// If the user has given the disk up meanwhile, s must not bring it back.
 			i := r.findDisk(name)
+			if i < 0 && s.Order().After(r.DisksChanged) {
+				r.DisksChanged = s.Order().UTC()
+			}
+
+			// A checkpoint has not seen every disk, and a later backup knows better.
 			if i < 0 || s.Temporary() || s.Order().Before(r.Latest) {
 				continue
 			}
@@ -89,21 +148,17 @@ func (w *Watch) RecordMounts(s *snapshot.Snapshot, unread []snapshot.Unread) {
 	}))
 }
 
-// ExpectsDisk reports whether a path inside the source is where a disk belongs, or held one that is missing.
+// ExpectsDisk reports whether a path inside the source is where a disk belongs.
 func (r Record) ExpectsDisk(name string) bool {
 	isPool := func(a absence) bool { return a.Folder == name }
-	return slices.ContainsFunc(r.Absences, isPool) || slices.ContainsFunc(r.Disks, func(d disk) bool { return d.isAt(name) })
-}
-
-func (d disk) isAt(name string) bool {
-	return string(d.Path) == name || (d.Missing && name != "/" && snapshot.Within(name, string(d.Path)))
+	return slices.ContainsFunc(r.Absences, isPool) || r.findDisk(name) >= 0
 }
 
 // GiveUpDisk stops waiting for the disk at a path inside the source, so that the next backup counts its files as deleted.
 func (j Journal) GiveUpDisk(source, name string) error {
 	return j.update(source, func(r *Record) {
 		r.Absences = slices.DeleteFunc(r.Absences, func(a absence) bool { return a.Folder == name })
-		r.removeDisks(time.Time{}, func(d disk) bool { return d.isAt(name) })
+		r.removeDisks(time.Time{}, func(d disk) bool { return string(d.Path) == name })
 	})
 }
 

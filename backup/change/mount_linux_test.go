@@ -1,6 +1,7 @@
 package change_test
 
 import (
+	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
@@ -173,24 +174,54 @@ func TestGivenUpDiskLeavesEveryTarget(t *testing.T) {
 	}
 }
 
-// A desktop deletes the directories above a mount point too.
-func TestDiskBelowVanishedDirectory(t *testing.T) {
+func TestDiskMovesWithItsDirectory(t *testing.T) {
 	if !testuser.Alone(t) {
 		return
 	}
 
 	m := newMachine(t)
-	m.create("files/letter")
-	m.mount("files/media/card")
-	m.create("files/media/card/photo")
+	m.mount("files/projects/card")
+	m.create("files/projects/card/photo")
 	m.backUp()
-	m.unmount("files/media/card")
-	m.remove("files/media")
-	for range 2 {
-		s := m.backUp()
-		if _, err := m.repos[0].Stat(t.Context(), s, "/media/card/photo"); err != nil || len(s.Unread) != 1 {
-			t.Errorf("the photo: %v; exceptions: %+v", err, s.Unread)
-		}
+	m.move("files/projects", "files/work")
+	defer m.unmount("files/work/card")
+	if s := m.backUp(); len(s.Unread) > 0 || !slices.Equal(s.Mounts, []string{"/work/card"}) {
+		t.Errorf("got %+v", s.Exceptions)
+	}
+}
+
+func TestDiskIsGivenUpDuringBackup(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	m, _ := withoutDisk(t)
+	m.create("files/another letter")
+	finish := m.startBackup(m.repos[0], "packs")
+	m.check(m.journal().GiveUpDisk(source, "/disk"))
+	finish()
+	if s := m.backUp(); len(s.Unread)+len(s.Mounts) > 0 {
+		t.Errorf("the disk is back: %+v", s.Exceptions)
+	}
+}
+
+// 1.0.0-rc.2 kept no list of disks, and the first backup after the upgrade may go to a target that has never seen them.
+func TestUpgradeWhileDiskIsMissing(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+
+	m, second := withoutDisk(t)
+	files, err := filepath.Glob(filepath.Join(m.journal().Dir, "*.json"))
+	m.check(err)
+	var record map[string]json.RawMessage
+	text, err := os.ReadFile(files[0])
+	m.check(errors.Join(err, json.Unmarshal(text, &record)))
+	text, err = json.Marshal(map[string]json.RawMessage{"previous": record["previous"]})
+	m.check(errors.Join(err, os.WriteFile(files[0], text, 0o600)))
+
+	if s, _ := m.backUpTo(second); !slices.Equal(lacks(s), []string{"/disk"}) {
+		t.Errorf("the new target misses %q, want /disk", lacks(s))
 	}
 }
 

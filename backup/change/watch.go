@@ -42,7 +42,9 @@ type Watch struct {
 
 // NewWatch returns a Watch that looks for mass deletions and ransomware during one backup run of source to repo.
 func NewWatch(m Machine, source string, repo *snapshot.Catalog, run *snapshot.Publisher, o Options) *Watch {
-	return &Watch{journal: m.Journal, source: source, options: o, repo: repo, run: run, others: sync.OnceValue(m.Others)}
+	w := &Watch{journal: m.Journal, source: source, options: o, repo: repo, run: run, others: sync.OnceValue(m.Others)}
+	w.scanned = func(chunk.ID) []byte { return nil }
+	return w
 }
 
 // mark is the journal's record of a snapshot. It holds enough to compare against that snapshot without listing its

@@ -111,32 +111,50 @@ func (c *chooser) noteUnfinished(ctx context.Context, p Part) {
 	c.gaps = append(c.gaps, g)
 }
 
-// misdated returns the backups that directly follow last, but are dated before until because a clock was set back. Nothing
-// tells whether they were made before that time. The result is sorted newest first.
-func misdated(backups []Backup, last Backup, until time.Time) []Backup {
-	later := slices.DeleteFunc(newestFirst(backups, time.Time{}), func(b Backup) bool {
-		return !b.Order().After(last.Order()) || last.Time.Equal(until)
-	})
-	for i, b := range slices.Backward(later) {
-		if b.Time.After(until) {
-			return later[i+1:]
+// rivalsByClock returns the backups that may be the right ones for the time until although last was taken, because a clock
+// was set back around it. The result is sorted newest first. doubtful can be true even if there are none.
+func rivalsByClock(backups []Backup, last Backup, until time.Time) (rivals []Backup, doubtful bool) {
+	if last.Time.Equal(until) {
+		return nil, false
+	}
+
+	// Up to the first backup that is dated after until, the order agrees with the clock. One that is dated in the future
+	// proves nothing.
+	var agreeing []Backup
+	for _, b := range slices.Backward(newestFirst(backups, time.Time{})) {
+		if !b.Time.After(until) {
+			agreeing = append(agreeing, b)
+		} else if !b.Time.After(time.Now()) {
+			break
 		}
 	}
-	return later
+	slices.Reverse(agreeing)
+
+	if i := slices.IndexFunc(agreeing, func(b Backup) bool { return b.Order().Equal(last.Order()) }); i >= 0 {
+		return agreeing[:i], i > 0
+	}
+	return agreeing, true
 }
 
-// noteMisdated records a warning if a backup that may be from the requested time has other files than p.
+// noteMisdated records a warning if another backup than p's may be the one from the requested time, and has other files.
 func (c *chooser) noteMisdated(ctx context.Context, p Part) {
-	i := slices.IndexFunc(c.misdated, func(b Backup) bool { return b.Source == p.Backup.Source })
-	if i < 0 {
+	if !c.clockWasWrong {
 		return
 	}
-	b := c.misdated[i]
+
+	i := slices.IndexFunc(c.rivals, func(b Backup) bool { return b.Source == p.Backup.Source })
+	if i < 0 {
+		if len(c.rivals) == 0 {
+			c.gaps = append(c.gaps, newGap(report.Newer, "The clock was set back, so this backup may be later than its date says."))
+		}
+		return
+	}
+	b := c.rivals[i]
 	if _, differs, err := compareAt(ctx, p.Backup, b, p.Name); err == nil && !differs {
 		return
 	}
 
-	g := newGap(report.Newer, "The clock was set back, so a later backup%s is dated %s. It may be the one that you want.",
+	g := newGap(report.Newer, "The clock was set back, so the backup%s that is dated %s may be the one that you want.",
 		b.offlineSuffix(), when(b.Time))
 	g.Path = p.Path
 	g.Other = b

@@ -83,8 +83,10 @@ func (c *chooser) noteUnrestored(ctx context.Context, p Part) {
 		return b.History == own.History || !own.after(b) || separate
 	})
 
+	successor := *own.Snapshot
+	successor.Succession = own.Succession.Merge(c.Settled)
 	for _, source := range own.Sources {
-		for _, g := range Unrestored(ctx, own.Snapshot, source, earlier) {
+		for _, g := range Unrestored(ctx, &successor, source, earlier) {
 			switch {
 			case !Within(g.Other.Covers(), own.Covers()):
 			case Within(p.Path, g.Path):

@@ -48,11 +48,11 @@ func (c *chooser) noteUnreadPart(ctx context.Context, p Part, u snapshot.Unread)
 // noteCheckpoint reports that p comes from an interrupted backup. That is only a note for a single file, because even a
 // checkpoint contains only whole files.
 func (c *chooser) noteCheckpoint(ctx context.Context, p Part, u snapshot.Unread) {
-	since := "the one before"
+	changes := "the latest changes"
 	if !u.Time.IsZero() {
-		since = when(u.Time)
+		changes = "changes made since " + when(u.Time)
 	}
-	g := newGap(report.Unfinished, "This backup of %s was interrupted, so it may lack the changes since %s.", p.Backup.Source, since)
+	g := newGap(report.Unfinished, "This backup of %s was interrupted, so it may lack %s.", p.Backup.Source, changes)
 	g.Time = u.Time
 
 	switch {
@@ -83,7 +83,7 @@ func (c *chooser) noteUnreadPath(ctx context.Context, b Backup, u snapshot.Unrea
 
 		found := g
 		found.Other = r.Backup
-		found.OnlyMissing = u.Missing || u.Partly || u.Order.IsZero() || !r.Exact
+		found.OnlyMissing = u.Missing || u.Partly || u.OrLater || u.Order.IsZero() || !r.Exact
 		has := "has a later one"
 		if u.Missing && !u.Partly {
 			has = "has a copy"
@@ -145,7 +145,11 @@ func describeUnread(b Backup, u snapshot.Unread) report.Gap {
 		g.Kind, g.Time = report.Outdated, u.Time
 		g.Text = fmt.Sprintf("%s %s, so this backup has an earlier copy.", name, why)
 		if !u.Time.IsZero() {
-			g.Text = fmt.Sprintf("%s %s, so this backup has its copy from %s.", name, why, when(u.Time))
+			from := when(u.Time)
+			if u.Partly || u.OrLater {
+				from += " or later"
+			}
+			g.Text = fmt.Sprintf("%s %s, so this backup has its copy from %s.", name, why, from)
 		}
 	}
 	return g
@@ -165,7 +169,7 @@ func when(t time.Time) string { return human.When(t, time.Now()) }
 type Reading struct {
 	Backup
 	Time  time.Time // when the copy was read
-	Exact bool      // otherwise, some of the copy may be older
+	Exact bool      // otherwise, some of the copy has another date
 	Err   error     // the copy could not be examined
 
 	order time.Time
@@ -174,11 +178,16 @@ type Reading struct {
 // readingIn returns when the copy of name in b was read. ok is false if b says that it has no copy.
 func readingIn(b Backup, name string) (r Reading, ok bool) {
 	u, _ := b.UnreadAt(name)
-	r = Reading{Backup: b, Time: u.Time, Exact: !u.Partly, order: u.Order}
-	if u.Order.IsZero() {
-		r = Reading{Backup: b, Time: b.Time, order: b.Order()}
+	olderInside := slices.ContainsFunc(b.Unread, func(inner snapshot.Unread) bool {
+		return inner.Path != name && snapshot.Within(name, inner.Path)
+	})
+	r = Reading{Backup: b, Time: u.Time, Exact: !u.Partly && !u.OrLater && !olderInside, order: u.Order}
+	if !u.Order.IsZero() {
+		return r, !u.Missing || u.Partly
 	}
-	return r, !u.Missing || u.Partly
+
+	// An undated copy is assumed to be recent, which errs towards a warning.
+	return Reading{Backup: b, Time: b.Time, order: b.Order()}, !u.Missing || (u.Partly && b.Inferred)
 }
 
 // LaterReadings looks among one machine's backups for a later copy of the path u, which the backup own did not read. It
@@ -197,7 +206,7 @@ func LaterReadings(ctx context.Context, own Backup, u snapshot.Unread, backups [
 	var best []Reading
 	for _, b := range newestFirst(backups, time.Time{}) {
 		r, ok := readingIn(b, u.Path)
-		ownCopy := b.Repo == own.Repo && (!u.Missing || b.Inferred && own.Inferred && u.Partly)
+		ownCopy := b.Repo == own.Repo && (!u.Missing || (own.Inferred && u.Partly))
 		if !ok || b.Source != own.Source || b.Snapshot == own.Snapshot || ownCopy || !r.order.After(since) {
 			continue
 		}

@@ -86,6 +86,7 @@ func (p purger) without(ctx context.Context, o Occurrence) (*snapshot.Snapshot, 
 	}
 
 	next := *o.Snapshot
+	next.Exceptions = next.Without(o.Name)
 	next.Beside = nil // the half-read files of a checkpoint may include the entry
 	gone, err := p.remove(ctx, &next.Root, strings.TrimPrefix(o.Name, "/"))
 	if err != nil {

@@ -98,9 +98,10 @@ func Inspect(ctx context.Context, p choose.Part, source Source) Inspection {
 	if found := x.Encrypted; found.LooksEncrypted() && found.Before.Order().Before(dismissed) {
 		since := slices.DeleteFunc(slices.Clone(earlier), func(t change.Tree) bool { return t.Order().Before(dismissed) })
 		x.Encrypted, errs[3] = change.Encrypted(ctx, since, now, o)
+		whole, err := change.Compare(ctx, found.Before, now, change.Options{})
 		switch {
 		case x.Encrypted.LooksEncrypted():
-		case 2*int64(found.Encrypted) > found.Before.Stats.Files:
+		case err != nil || 2*int64(whole.Encrypted) > found.Before.Stats.Files:
 			x.Encrypted = found
 		default:
 			x.Dismissed = found

@@ -39,6 +39,9 @@ type Unread struct {
 
 	Missing bool `cbor:"5,keyasint,omitempty"` // there was no earlier copy to carry over
 	Partly  bool `cbor:"6,keyasint,omitempty"` // the entry stands for some of the paths below Path
+
+	// OrLater means that some or all of the copy may have been read after Order, for example by an interrupted backup.
+	OrLater bool `cbor:"7,keyasint,omitempty"`
 }
 
 // Reason says why a backup did not read a path. A reader treats an unknown value like [Unreadable].
@@ -93,6 +96,7 @@ func DateUnread(found []Unread, parent *Snapshot) []Unread {
 		if parent != nil {
 			earlier, unread := parent.UnreadAt(u.Path)
 			u.Order, u.Time = earlier.Order, earlier.Time
+			u.OrLater = !u.Partly && (earlier.Partly || earlier.OrLater)
 
 			// The parent may have stored what lies in a bare mount point, which is no copy of the disk.
 			u.Missing = u.Missing || (unread && earlier.Missing && !earlier.Partly && earlier.Path == u.Path)
@@ -157,7 +161,7 @@ func collapseDeepest(byPath map[string]Unread) {
 		delete(byPath, name)
 		u.Path, u.Partly = path.Dir(name), true
 		if other, listed := byPath[u.Path]; listed {
-			u.Reason, u.Partly = other.Reason, other.Partly
+			u.Reason, u.Partly, u.OrLater = other.Reason, other.Partly, !other.Partly
 			u.Missing = u.Missing || other.Missing
 			if other.Order.Before(u.Order) {
 				u.Order, u.Time = other.Order, other.Time
@@ -165,6 +169,13 @@ func collapseDeepest(byPath map[string]Unread) {
 		}
 		byPath[u.Path] = u
 	}
+}
+
+// Without returns x for a copy of its snapshot from which the path name has been removed.
+func (x Exceptions) Without(name string) Exceptions {
+	x.Unread = slices.DeleteFunc(slices.Clone(x.Unread), func(u Unread) bool { return Within(name, u.Path) })
+	x.Mounts = slices.DeleteFunc(slices.Clone(x.Mounts), func(mount string) bool { return Within(name, mount) })
+	return x
 }
 
 // Equal reports whether x and other would be stored identically.

@@ -58,7 +58,7 @@ func (p *Publisher) chooseHistory(ctx context.Context) error {
 
 			// The old history belongs to this machine only up to now. m.id chooses the new one.
 			own := Settled{History: m.History.String(), Path: "/", Order: m.Last}
-			m.Settled = m.succession().merge(Succession{own}).documents()
+			m.Settled = m.succession().Merge(Succession{own}).documents()
 			m.Confirmed, m.Restored, m.Forked = nil, nil, time.Time{}
 			m.tick(calendar.Now())
 			m.Earlier = append(m.Earlier, ancestor{ID: m.History, Until: m.Last})

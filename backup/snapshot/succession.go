@@ -64,6 +64,12 @@ func (all Succession) Has(s *Snapshot) bool {
 	return slices.ContainsFunc(all, func(e Settled) bool { return e.History == s.History && e.Source == s.Source })
 }
 
+// Forked reports whether the machine has left the history of s because another writer had appeared in it, rather than by
+// replacing that machine.
+func (all Succession) Forked(s *Snapshot) bool {
+	return slices.ContainsFunc(all, func(e Settled) bool { return e.History == s.History && e.Source == "" })
+}
+
 // Unsettled returns the paths at which s, a snapshot of a predecessor, is later than what has been restored or declined.
 // The path "/" stands for all of it.
 func (all Succession) Unsettled(s *Snapshot) (names []string) {
@@ -124,11 +130,11 @@ func (all Succession) With(s *Snapshot, name string) Succession {
 		}
 		more = append(more, e)
 	}
-	return all.merge(more)
+	return all.Merge(more)
 }
 
 // Inherit adds what the machine that made s had settled for its source.
-func (all Succession) Inherit(s *Snapshot) Succession { return all.merge(s.Succession.of(s.Source)) }
+func (all Succession) Inherit(s *Snapshot) Succession { return all.Merge(s.Succession.of(s.Source)) }
 
 // Past is like [Succession.With] for all of s, but leaves none of the paths open that s has not read.
 func (all Succession) Past(s *Snapshot) Succession {
@@ -138,12 +144,12 @@ func (all Succession) Past(s *Snapshot) Succession {
 		reading, _ := s.UnreadAt("/")
 		e.Order = reading.Order
 	}
-	return all.Inherit(s).merge(Succession{e})
+	return all.Inherit(s).Merge(Succession{e})
 }
 
 // Without returns what is settled once the snapshots of a history no longer concern this machine, including future ones.
 func (all Succession) Without(history string) Succession {
-	return all.merge(Succession{{History: history, Path: "/", Order: endOfTime}})
+	return all.Merge(Succession{{History: history, Path: "/", Order: endOfTime}})
 }
 
 // of returns the entries that apply to a source.
@@ -151,8 +157,8 @@ func (all Succession) of(source string) Succession {
 	return slices.DeleteFunc(slices.Clone(all), func(e Settled) bool { return e.Source != "" && e.Source != source })
 }
 
-// merge returns the sorted entries that settle whatever all or other does.
-func (all Succession) merge(other Succession) (merged Succession) {
+// Merge returns the sorted entries that settle whatever all or other does.
+func (all Succession) Merge(other Succession) (merged Succession) {
 	ours := Succession(slices.SortedFunc(slices.Values(all), Settled.compare))
 	theirs := Succession(slices.SortedFunc(slices.Values(other), Settled.compare))
 	for _, e := range slices.SortedStableFunc(slices.Values(slices.Concat(ours, theirs)), Settled.compare) {
@@ -229,11 +235,11 @@ func (x *Memory) Self() (s *Snapshot) {
 
 // succession returns what is settled, including the restore that can still be undone.
 func (m *machineState) succession() Succession {
-	all := successionOf(m.Settled).merge(successionOf(m.Undoable))
-	all = all.merge(inferSuccession(m.Earlier, "", m.Forked))
+	all := successionOf(m.Settled).Merge(successionOf(m.Undoable))
+	all = all.Merge(inferSuccession(m.Earlier, "", m.Forked))
 	for _, legacy := range []map[string]time.Time{m.Confirmed, m.Restored} {
 		for source, seen := range legacy {
-			all = all.merge(inferSuccession(m.Earlier, source, seen))
+			all = all.Merge(inferSuccession(m.Earlier, source, seen))
 		}
 	}
 	return all

@@ -232,8 +232,8 @@ func TestInterruptedBackupDoesNotLetOldDiskWin(t *testing.T) {
 	p.backsUpWithout("second")
 	p.interruptsLast("target")
 
-	p.sees("june", "restore", p.path("files/notes"), "--to", "-")
-	next, _ := p.successor(exitOK)
+	p.says("june! This backup of ~/files was interrupted", exitOK, "restore", p.path("files/notes"), "--to", "-")
+	next, _ := p.successor(exitIncomplete)
 	next.hasFile("files/notes", "june")
 }
 

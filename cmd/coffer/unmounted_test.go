@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"coffer/internal/problem"
 	"coffer/test/need"
 	"coffer/test/testmount"
 	"coffer/test/testuser"
@@ -48,7 +49,9 @@ func TestRecoverReportsMissingDisks(t *testing.T) {
 	s.Sees("missing files in ~/files/stick")
 	s.Ends(exitIncomplete)
 
-	next.pastesHint(s.Text())
+	card, stick, _ := strings.Cut(s.Text(), "missing files in ~/files/stick")
+	next.pastesHint(card)
+	next.pastesHint(stick)
 	next.hasFile("files/card/video", "files/card")
 	next.hasFile("files/stick/video", "files/stick")
 }
@@ -71,8 +74,8 @@ func TestMissingDiskIsReportedUntilGivenUp(t *testing.T) {
 		p.run(exitOK, "restore", path, "--to", t.TempDir())
 	}
 
-	p.says("missing --yes", exitUsage, "dismiss", "--missing-disk", "~/files/media/card")
-	p.says("no disk is missing", exitUsage, "dismiss", "--missing-disk", "~/files/empty", "--yes")
+	p.says("Missing --yes", exitUsage, "dismiss", "--missing-disk", "~/files/media/card")
+	p.says("No disk is missing", exitUsage, "dismiss", "--missing-disk", "~/files/empty", "--yes")
 	p.run(exitOK, "dismiss", "--missing-disk", "~/files/media/card", "--yes")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "restore", "~/files", "--to", t.TempDir())
@@ -116,4 +119,51 @@ func TestMissingDiskHidesNoOtherWarning(t *testing.T) {
 			t.Errorf("%q is missing from\n%s", want, got)
 		}
 	}
+}
+
+func TestNewMachineHasFewerDisks(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Alone(t) {
+		return
+	}
+	p := withFiles(t)
+	p.Sh("mkdir files/photos")
+	p.check(testmount.Mount("tmpfs", p.path("files/photos"), "tmpfs", 0, ""))
+	p.write("files/photos/one", "one")
+	p.write("files/photos/two", "two")
+	p.run(exitOK, "backup")
+
+	// With the same home folder, the old machine's snapshot is the parent of the next one.
+	p.check(testmount.Unmount(p.path("files/photos"), 0))
+	p.Sh("rm -r files .config .local .cache")
+	p.run(exitOK, "recover", "--yes", "--target", p.path("target"), "--paper-key", p.path("key"))
+	p.Sh("rm files/photos/two")
+	p.run(exitOK, "backup")
+	p.run(exitOK, "restore", "~/files", "--to", p.path("out"))
+	p.hasFile("out/files/photos/one", "one")
+	p.lacksFile("out/files/photos/two")
+}
+
+func TestOldKeyKeepsLastCopy(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Alone(t) {
+		return
+	}
+	p := withFiles(t)
+	p.Sh("mkdir files/card")
+	p.check(testmount.Mount("tmpfs", p.path("files/card"), "tmpfs", 0, ""))
+	p.write("files/card/video", "holiday")
+	p.run(exitOK, "backup")
+	p.check(testmount.Unmount(p.path("files/card"), 0))
+	p.run(exitIncomplete, "backup")
+	p.says("so this backup has its copy from", exitOK, "restore", "~/files", "--to", t.TempDir())
+	if found := p.problems(); !hasKind(found, problem.MissingDisk) {
+		t.Errorf("the status has only %+v", found)
+	}
+
+	p.run(exitOK, "key", "replace", "--paper-key", p.path("new key"))
+	p.run(exitIncomplete, "backup")
+	p.says("which has the last copy of ~/files/card", exitOK, "forget", "--old-key", "--yes", "--now")
+	p.pastesHint(p.hasGap(cardWarning, exitIncomplete, "restore", "~/files", "--to", p.path("out")))
+	p.hasFile("out/files/card/video", "holiday")
 }

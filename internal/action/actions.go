@@ -47,6 +47,7 @@ var (
 	RestoreAsOf    = Action{usage: "coffer restore PATH --at TIME"}
 	RestoreBackup  = Action{usage: "coffer restore PATH --at ID"}
 	RestoreMissing = Action{usage: "coffer restore PATH --at ID --missing"}
+	FillUnrestored = Action{usage: "coffer restore PATH --at ID --missing", purpose: "unrestored"}
 	FillInAsOf     = Action{usage: "coffer restore PATH --at TIME --missing"}
 	RestoreExact   = Action{usage: "coffer restore PATH --at ID --exact"}
 	PrintFile      = Action{usage: "coffer restore PATH --to -"}

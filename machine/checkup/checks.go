@@ -40,7 +40,7 @@ var checks = []check{
 		timing: problem.Timing{Urgent: true}},
 	{general: "many files were deleted", run: local(massDeletions),
 		timing: problem.Timing{Urgent: true, Once: true}},
-	{general: "a backup of your previous machine has not been restored", run: unrestored, every: time.Minute, input: knownSnapshots},
+	{general: "a backup of your previous machine has not been restored", run: unrestored, every: time.Hour, input: knownSnapshots},
 	{general: "a disk is not mounted", run: local(missingDisks)},
 	{general: "some backups are damaged", run: eachTarget(damage)},
 	{general: "someone deleted backups", run: eachTarget(DeletedBackups)},

@@ -3,7 +3,7 @@ package checkup
 import (
 	"context"
 	"fmt"
-	"path/filepath"
+	"slices"
 	"time"
 
 	"coffer/backup/report"
@@ -40,30 +40,56 @@ func unrestored(ctx context.Context, m *machine.Machine) (found problem.List) {
 	}
 
 	for _, u := range all {
-		name, s := config.FolderName(u.Path), u.Other.Snapshot
-		saved := fmt.Sprintf("a backup of %s on %q from %s", name, u.Target, human.When(u.Time, time.Now()))
-		text := fmt.Sprintf("Your previous machine has %s that has not been restored.", saved)
-		var from action.Options
-		if u.Running {
-			text = fmt.Sprintf("Your previous machine, %q, is still in use. It has %s that has not been restored.", s.Host, saved)
-			from = action.Options{action.From(history.LongName(s))}
+		p := problem.Problem{
+			ID:   fmt.Sprintf("%s:%.8s:%s", problem.Unrestored, u.Other.History, u.Path),
+			Kind: problem.Unrestored,
+			Text: describeUnrestored(u),
+			Hint: answers(u),
 		}
-
-		hint := advice.Do("Get the files that are missing here", action.RestoreMissing.For(name, s.ID).With(from...)).
-			Do("Or restore all of it, which sets differing files aside", action.RestoreBackup.For(name, s.ID).With(from...)).
-			Do("If you do not need it", action.IgnoreUnrestored.For(name))
-		if u.Running {
-			hint = hint.Do("If both machines stay in use", action.KeepBothMachines)
+		if slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool { return f.Name == u.Other.Source }) {
+			p.Folder = u.Other.Source
 		}
-		found = append(found, problem.Problem{
-			ID:     fmt.Sprintf("%s:%.8s:%s", problem.Unrestored, s.History, filepath.ToSlash(name)),
-			Kind:   problem.Unrestored,
-			Folder: s.Source,
-			Text:   text,
-			Hint:   hint,
-		})
+		found = append(found, p)
 	}
 	return found
+}
+
+func describeUnrestored(u history.Unrestored) string {
+	who := "Your previous machine has"
+	switch {
+	case u.Forked:
+		who = "A copy of this machine, or someone else with its key, has made"
+	case u.Running:
+		who = fmt.Sprintf("Your previous machine, %q, is still in use. It has", u.Other.Host)
+	}
+
+	text := fmt.Sprintf("%s a backup of %s on %q from %s that has not been restored completely.",
+		who, config.FolderName(u.Path), u.Target, human.When(u.Time, time.Now()))
+	if u.Other.Alert != nil {
+		text += " Many files in it look encrypted, which may be ransomware."
+	}
+	return text
+}
+
+// answers returns what the user can do about u. The first step replaces no file.
+func answers(u history.Unrestored) advice.Hint {
+	name := config.FolderName(u.Path)
+	var from action.Options
+	if u.Running {
+		from = action.Options{action.From(history.LongName(u.Other.Snapshot))}
+	}
+
+	fill := "Get the files that are missing here"
+	if u.Clean != nil {
+		fill += ", as they were before that"
+	}
+	hint := advice.Do(fill, action.FillUnrestored.For(name, u.Fill().ID).With(from...)).
+		Do("Or restore all of it, which sets differing files aside", action.RestoreBackup.For(name, u.Fill().ID).With(from...)).
+		Do("If you do not need it", action.IgnoreUnrestored.For(name))
+	if u.Running {
+		hint = hint.Do("If both machines stay in use", action.KeepBothMachines)
+	}
+	return hint
 }
 
 // knownSnapshots changes whenever the result of [unrestored] may.

@@ -311,6 +311,9 @@ func (h *History) missingGaps(s *survey, parts []Part, o RestoreOptions) []repor
 			restore := h.restoreFrom(action.RestoreBackup, o, where, partOf(parts, where).Backup.ID)
 			gap.Hint = advice.Do("Get a complete copy from that time", restore.With(action.To("DIR"))).
 				Say("The copy lacks later changes, so swap it in only if what you have now no longer works.")
+			if part := partOf(parts, where); h.inherits(part, o) {
+				gap.Hint = gap.Hint.Do("Once you have what you need", action.IgnoreUnrestored.For(config.FolderName(part.Path)))
+			}
 		}
 		gaps = append(gaps, gap)
 	}

@@ -1,16 +1,20 @@
 package history
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"coffer/backup"
+	"coffer/backup/change"
 	"coffer/backup/choose"
 	"coffer/backup/osfs"
 	"coffer/backup/policy"
+	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
@@ -22,8 +26,10 @@ import (
 // neither restored nor declined it.
 type Unrestored struct {
 	choose.Gap
-	Target  string // that has the backup
-	Running bool   // the predecessor made it after this machine had replaced it
+	Target  string             // that has the backup
+	Forked  bool               // it is not from a predecessor, but from a clone or an earlier state of this machine, or from an attacker
+	Clean   *snapshot.Snapshot // if it has a ransomware alert, the target's last backup before that; may be nil
+	Running bool               // the predecessor made it after this machine had replaced it
 }
 
 // FindUnrestored returns the unrestored backups of m's folders, the newest of each folder first. It reads only the local
@@ -34,24 +40,89 @@ func FindUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, 
 		return nil, nil
 	}
 	listings, err := trustedListings(ctx, m, self)
+	if len(listings) == 0 {
+		return nil, err
+	}
 
+	everything := Join(listings)
 	var earlier []choose.Backup
-	for _, l := range listings {
-		for _, s := range l.Backups {
-			if self.Succeeds(s) {
-				earlier = append(earlier, l.candidate(s))
-			}
+	for _, s := range everything.Backups {
+		if self.Succeeds(s) {
+			earlier = append(earlier, everything.candidate(s))
 		}
 	}
-	for _, f := range m.Settings.Folders {
-		for _, g := range choose.Unrestored(ctx, self, f.Name, earlier) {
+	for _, source := range inheritedSources(m, self, everything.Backups) {
+		for _, g := range choose.Unrestored(ctx, self, source, earlier) {
 			s := g.Other.Snapshot
 			in := listings[slices.IndexFunc(listings, func(l *Listing) bool { return l.Repo(s) != nil })]
-			running := len(in.Repo(s).Own([]*snapshot.Snapshot{s})) == 0
-			all = append(all, Unrestored{Gap: g, Target: in.Target.Name, Running: running})
+			all = append(all, Unrestored{
+				Gap:     g,
+				Target:  in.Target.Name,
+				Forked:  self.Succession.Forked(s),
+				Clean:   in.beforeAlert(s),
+				Running: len(in.Repo(s).Own([]*snapshot.Snapshot{s})) == 0,
+			})
 		}
 	}
 	return all, err
+}
+
+// inheritedSources returns m's folders, followed by those of its predecessor that m has never had, because it took its
+// settings from an older backup. all must be sorted oldest first.
+func inheritedSources(m *machine.Machine, self *snapshot.Snapshot, all []*snapshot.Snapshot) (sources []string) {
+	for _, f := range m.Settings.Folders {
+		sources = append(sources, f.Name)
+	}
+	for _, s := range slices.Backward(all) {
+		if !self.Succeeds(s) {
+			continue
+		}
+		for _, source := range s.Sources {
+			had := func(own *snapshot.Snapshot) bool { return own.History == self.History && own.Lists(source) }
+			if !slices.Contains(sources, source) && !slices.ContainsFunc(all, had) {
+				sources = append(sources, source)
+			}
+		}
+		break
+	}
+	return sources
+}
+
+// beforeAlert returns the last complete snapshot in l from before the attack that s reports, or nil.
+func (l *Listing) beforeAlert(s *snapshot.Snapshot) *snapshot.Snapshot {
+	for _, b := range slices.Backward(l.Backups) {
+		if s.Alert != nil && b.History == s.History && b.Source == s.Source && !b.Incomplete && !b.Order().After(s.Alert.BeforeOrder) {
+			return b
+		}
+	}
+	return nil
+}
+
+// Fill returns the backup from which to take the files that this machine lacks.
+func (u Unrestored) Fill() *snapshot.Snapshot { return cmp.Or(u.Clean, u.Other.Snapshot) }
+
+// LastOfPredecessors returns the newest cached snapshot that any of m's predecessors has made, or nil.
+func LastOfPredecessors(ctx context.Context, m *machine.Machine) (*snapshot.Snapshot, error) {
+	self := m.Memory().Self()
+	listings, err := trustedListings(ctx, m, self)
+	if len(listings) == 0 {
+		return nil, err
+	}
+	for _, s := range slices.Backward(Join(listings).Backups) {
+		if self.Succeeds(s) {
+			return s, err
+		}
+	}
+	return nil, err
+}
+
+// InheritAlerts opens the ransomware alerts that the current snapshots of a predecessor state. A recovery that restores no
+// files calls it, whereas a restore does this itself.
+func (h *History) InheritAlerts() (failed error) {
+	for _, b := range h.Present(time.Time{}) {
+		failed = errors.Join(failed, h.Machine.Journal().Inherit(b.Snapshot, change.AlertOf(b.Snapshot)))
+	}
+	return failed
 }
 
 // trustedListings returns the cached snapshots that a restore would trust, plus those that a predecessor has made since
@@ -132,20 +203,32 @@ func (h *History) recordInherited(ctx context.Context, plan Plan, o RestoreOptio
 		}
 
 		name := nameIn(p.chosen.Backup, p.Path)
+		failed = errors.Join(failed, journal.InheritDisks(p.Backup, name, p.isMounted))
 		if name == "/" {
 			failed = errors.Join(failed, journal.Inherit(p.Backup, p.check.OpenAlert()))
 		}
-
-		// With --missing, the user has chosen to keep the files that differ, and is told how many there are.
-		withheld := o.Missing && done.Before.Withheld.Count > 0
-		if !withheld && !done.retryMayHelp() {
-			failed = errors.Join(failed, h.recordRestored(ctx, p, name, o), journal.InheritDisks(p.Backup, name, p.isMounted))
+		if done.hasAllOf(p, o) {
+			failed = errors.Join(failed, h.recordRestored(ctx, p, name, o))
 		}
 	}
 	if failed != nil {
 		return fmt.Errorf("recording what was restored: %w", failed)
 	}
 	return nil
+}
+
+// hasAllOf reports whether an in-place restore has brought back all that it can of p. With --missing, the user has chosen to
+// keep the files that differ, and is told how many there are.
+func (r *Restored) hasAllOf(p Part, o RestoreOptions) bool {
+	// A path may have been resolved or renamed, so one that belongs to no part counts for all.
+	belongs := func(path string) bool {
+		name, inside := p.chosen.Backup.Inside(filepath.FromSlash(path))
+		return !choose.Within(o.Path, filepath.FromSlash(path)) || (inside && !p.Skips(name, true))
+	}
+	if o.Missing && slices.ContainsFunc(r.Before.Withheld.Paths, belongs) {
+		return false
+	}
+	return !slices.ContainsFunc(r.Failed, func(f report.FileError) bool { return f.Cause != report.CauseNeverSaved && belongs(f.Path) })
 }
 
 // inherits reports whether a restore puts the files of a predecessor in place with p.
@@ -166,7 +249,7 @@ func (p Part) isMounted(name string) bool {
 // recordRestored adds the named path of p's snapshot to what is settled, until [Undo] reverts that.
 //
 // A restore of a whole source also settles the same machine's other backups within reach, if they have nothing more to
-// offer. By choosing an earlier backup, the user declines the later ones.
+// offer. By choosing an earlier backup, the user declines the later ones, and so does filling in from one before an attack.
 func (h *History) recordRestored(ctx context.Context, p Part, name string, o RestoreOptions) error {
 	var others []choose.Backup
 	if name == "/" {
@@ -179,7 +262,8 @@ func (h *History) recordRestored(ctx context.Context, p Part, name string, o Res
 	var also []choose.Gap
 	for range len(others) {
 		gaps := slices.DeleteFunc(choose.Unrestored(ctx, self, p.Backup.Source, others), func(g choose.Gap) bool {
-			declined := declines && g.Other.Order().After(p.Backup.Order())
+			beforeAttack := g.Other.Alert != nil && !p.Backup.Order().After(g.Other.Alert.BeforeOrder)
+			declined := beforeAttack || (declines && g.Other.Order().After(p.Backup.Order()))
 			return !declined && !p.chosen.Supersedes(ctx, g)
 		})
 		if len(gaps) == 0 {

@@ -16,9 +16,9 @@ import (
 // missing mount would look like a deletion, and the retention policy would eventually remove the last copies.
 
 var (
-	errUnmounted   = errhint.Reword(report.ErrNotMounted, "is no longer a mount point; keeping its last backup until you mount or unlock it")
-	errUnreachable = errhint.Reword(report.ErrNotMounted, "cannot be mounted: its server or disk may be offline; keeping its last backup")
-	errMountGone   = errhint.Reword(report.ErrNotMounted, "held a disk and has disappeared; keeping its last backup")
+	errUnmounted   = errhint.Reword(report.ErrNotMounted, "is no longer a mount point, so the files of its disk cannot be backed up")
+	errUnreachable = errhint.Reword(report.ErrNotMounted, "cannot be mounted: its server or disk may be offline")
+	errMountGone   = errhint.Reword(report.ErrNotMounted, "was a mount point and has disappeared, so the files of its disk cannot be backed up")
 )
 
 // keepContent replaces e, the entry of an unreadable file, with the file's entry from the previous snapshot. If there
@@ -43,8 +43,8 @@ func (s *scanner) withMountPoints(n *dirNode, names []string) []string {
 		return names
 	}
 
-	for _, name := range s.mounts.below(n) {
-		if at, listed := slices.BinarySearch(names, name); !listed {
+	for _, name := range s.mounts.in(n) {
+		if at, listed := slices.BinarySearch(names, name); !listed && name != "" {
 			names = slices.Insert(names, at, name)
 		}
 	}
@@ -54,7 +54,7 @@ func (s *scanner) withMountPoints(n *dirNode, names []string) []string {
 // vanished handles a directory entry that no longer exists. Normally it counts as deleted. A missing mount point is
 // instead reported as a failure and keeps its files from the previous snapshot.
 func (s *scanner) vanished(n *dirNode, slot int, name string, old *tree.Entry) error {
-	if !s.mounts.leadsToOne(n, name) {
+	if !s.mounts.has(n, name) {
 		return nil
 	}
 	return s.keep(n, slot, name, old, errMountGone)
@@ -78,7 +78,7 @@ func deviceAfterOpen(n *dirNode, dir tree.SourceDir, e *tree.Entry, dev uint64) 
 
 // checkMounted returns an error if the source itself is an expected mount point but is not mounted.
 func (s *scanner) checkMounted(root *dirNode) error {
-	if s.mounts.isExpected(root) && root.self().Flags&tree.Mounted == 0 {
+	if s.mounts.has(root, "") && root.self().Flags&tree.Mounted == 0 {
 		return fmt.Errorf("is no longer a mount point: %w", report.ErrUnmounted)
 	}
 	return nil

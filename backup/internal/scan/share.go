@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"coffer/backup/osfs"
+	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 )
 
@@ -74,6 +75,7 @@ func (s *scanner) cloudOnly(n *dirNode, slot int, old *tree.Entry) error {
 	*e = *old
 	if !current {
 		s.log.InCloud()
+		s.coverage.addUnread(snapshot.Unread{Path: n.name(e.Name)})
 		e.Flags |= tree.Changed
 	}
 

@@ -76,42 +76,33 @@ func (r *run) failed(dir *dirNode, entry string, err error, missing bool) {
 // isSaved reports whether old, an entry of the previous snapshot or nil, has content that can be carried over.
 func isSaved(old *tree.Entry) bool { return old != nil && old.Flags&tree.Missing == 0 }
 
-// mounts is the set of [Options.Mounts] that a scan must find mounted.
-type mounts struct {
-	points  map[string]bool
-	entries map[string][]string // for each directory above a mount point, the entries that lead to one
-}
+// mounts holds the [Options.Mounts] that a scan must find mounted, as the names of their entries by directory.
+type mounts map[string][]string
 
-// expectedMounts returns the mount points in o that are neither excluded by rules nor allowed to be missing.
+// expectedMounts returns the mount points in o that are neither excluded by rules nor allowed to be missing. The source
+// itself is the entry "" of its root.
 func expectedMounts(o *Options, rules ignore.Rules) mounts {
-	m := mounts{points: make(map[string]bool), entries: make(map[string][]string)}
+	m := make(mounts)
 	for _, name := range o.Mounts {
 		inner := name != "/"
 		if o.AllowUnmounted || (inner && (o.OneFileSystem || rules.Excludes(strings.TrimPrefix(name, "/"), true))) {
 			continue
 		}
-		m.points[name] = true
-		for ; name != "/"; name = path.Dir(name) {
-			m.entries[path.Dir(name)] = append(m.entries[path.Dir(name)], path.Base(name))
-		}
+		dir, entry := path.Split(name)
+		m[path.Clean(dir)] = append(m[path.Clean(dir)], entry)
 	}
 	return m
 }
 
-// isExpected reports whether the directory n must be a mount point.
-func (m mounts) isExpected(n *dirNode) bool { return len(m.points) > 0 && m.points[n.name()] }
-
-// below returns the entries of dir that are expected mount points or contain one. Such a directory is not considered
-// deleted on [fs.ErrNotExist], because desktops delete a mount point with its disk, and autofs returns that error when a
-// server is down.
-func (m mounts) below(dir *dirNode) []string {
-	if len(m.entries) == 0 {
+// in returns the entries of dir that must be mount points.
+func (m mounts) in(dir *dirNode) []string {
+	if len(m) == 0 {
 		return nil
 	}
-	return m.entries[dir.name()]
+	return m[dir.name()]
 }
 
-// leadsToOne reports whether the entry of dir is among [mounts.below].
-func (m mounts) leadsToOne(dir *dirNode, entry string) bool {
-	return slices.Contains(m.below(dir), entry)
-}
+// has reports whether the entry of dir must be a mount point. Such a directory is not considered deleted on
+// [fs.ErrNotExist], because desktops delete a mount point with its disk, and autofs returns that error when a server is
+// down. Deleting or moving its parent is the user's doing, though.
+func (m mounts) has(dir *dirNode, entry string) bool { return slices.Contains(m.in(dir), entry) }

@@ -228,7 +228,7 @@ func (s *scanner) list(n *dirNode, prev *tree.Entry) (exists bool, err error) {
 	if isTarget && n.parent == nil {
 		return false, fmt.Errorf("%s: %w", n.path, err)
 	}
-	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.unreadable && !s.mounts.isExpected(n)
+	vanished := errors.Is(err, fs.ErrNotExist) && n.parent != nil && !n.unreadable && !s.mounts.has(n.parent, path.Base(n.path))
 	if isTarget || vanished {
 		*n.self() = tree.Entry{}
 		s.dirs.Add(-1)
@@ -567,7 +567,7 @@ func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *
 
 	// The directory was deleted a moment ago, unless it is a mount point that is out of reach.
 	if errors.Is(err, fs.ErrNotExist) {
-		if !s.mounts.leadsToOne(n, e.Name) {
+		if !s.mounts.has(n, e.Name) {
 			*e = tree.Entry{}
 			return nil
 		}
@@ -586,7 +586,7 @@ func (s *scanner) scanSubdir(n, child *dirNode, e *tree.Entry, dev uint64, old *
 	if child.dev != n.dev {
 		child.volume = s.volumeOf(child.path, dir)
 	}
-	if s.mounts.isExpected(child) && e.Flags&tree.Mounted == 0 {
+	if s.mounts.has(n, e.Name) && e.Flags&tree.Mounted == 0 {
 		// Files in the bare mount point are backed up in either case.
 		hasCopy := isSaved(old) && old.Count > 0
 		s.failed(n, e.Name, errUnmounted, !hasCopy)
