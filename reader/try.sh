@@ -156,14 +156,16 @@ try_unreadable_files() {
 	target=$work/target
 	mkdir -m 0 "$files/closed folder"
 	echo secret >"$files/closed file"
-	chmod 0 "$files/closed file"
+	chmod 0 "$files/closed file" "$files/later"
 	refuses "permission denied" setpriv --bounding-set -dac_override,-dac_read_search "$bin/coffer" backup
 
 	refuses "this backup is incomplete" restore "$(newest)"
 	says "closed file: could not be read"
 	says "closed folder: could not be read"
+	says "/closed file is missing (unreadable)"
+	says "/later is as of 2"
 	run cmp "$files/later" "$out/later"
-	ok "a file that the backup lacks is an error"
+	ok "a file that the backup lacks is an error, and one that it has carried over is dated"
 }
 
 try_planted_library() {
