@@ -5,6 +5,7 @@ package backup
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -146,5 +147,21 @@ func TestInterruptedRestoreResumes(t *testing.T) {
 	restored, _ := os.ReadFile(filepath.Join(o.To, "video"))
 	if all, _ := os.ReadDir(o.To); !bytes.Equal(restored, video) || len(all) != 1 {
 		t.Errorf("the destination has %v, and the video %d bytes", all, len(restored))
+	}
+}
+
+// A backup runs after an interrupted restore, and saves the temporary file along with the real one.
+func TestRestoreOmitsSavedFragment(t *testing.T) {
+	video := random(1, 300<<10)
+	sum := sha256.Sum256([]byte("video"))
+	f := newFixture(t)
+	f.write("video", video)
+	f.write(fmt.Sprintf("%s%x", tree.TemporaryPrefix, sum[:8]), video[:100<<10])
+	f.backup()
+
+	out, rep := f.restore()
+	restored, _ := os.ReadFile(filepath.Join(out, "video"))
+	if all, _ := os.ReadDir(out); !bytes.Equal(restored, video) || len(all) != 1 || rep.Files != 1 || len(rep.Failed) > 0 {
+		t.Errorf("the destination has %v, and the video %d bytes: %+v", all, len(restored), rep)
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -511,8 +512,13 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 	return nil
 }
 
-// skips reports whether the options leave out a path of the snapshot.
+// skips reports whether the restore leaves out a path of the snapshot.
 func (r *restorer) skips(rel string, isDir bool) bool {
+	// A backup has saved the fragment that an interrupted restore left. It would take the place of the temporary file
+	// that this restore is writing, and end up under the name of the complete file.
+	if !isDir && tree.IsTemporary(rel[strings.LastIndexByte(rel, '/')+1:]) {
+		return true
+	}
 	return r.rules.Match(rel, isDir) || (r.options.Skip != nil && r.options.Skip(rel, isDir))
 }
 
