@@ -9,6 +9,7 @@ import (
 	"io"
 	"path"
 	"strings"
+	"time"
 
 	"coffer/backup/internal/pack"
 	"coffer/backup/report"
@@ -108,8 +109,12 @@ func (s *Store) PutSealed(ctx context.Context, name string, sealed []byte) error
 
 	o := upstream.PutOptions{Reserve: strings.HasPrefix(name, TombstoneDir)}
 	done := s.noteWriting(name, sealed)
+	began := time.Now()
 	if _, err := s.backend.Put(ctx, name, bytes.NewReader(sealed), int64(len(sealed)), o); err != nil {
 		return fmt.Errorf("writing %s: %w", name, err)
+	}
+	if len(sealed) <= tinyIndex {
+		s.pace.noteTiny(time.Since(began))
 	}
 	done()
 	return nil

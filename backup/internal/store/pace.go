@@ -24,14 +24,29 @@ const (
 
 	// firstPack is the size of the pack that measures an unknown connection.
 	firstPack = 2 << 20
+
+	// slowRate is the speed, in bytes per second, below which each pack is indexed as soon as it has arrived.
+	slowRate = 500e3
 )
 
 // pace measures the upload speed of a Store. It is safe for concurrent use.
 type pace struct {
 	mu        sync.Mutex
-	rate      float64 // bytes per second; 0: unknown
-	delivered int64   // bytes of all completed uploads
-	running   int     // uploads in progress
+	rate      float64       // bytes per second; 0: unknown
+	latency   time.Duration // of the fastest upload of a tiny object; 0: unknown
+	delivered int64         // bytes of all completed uploads
+	running   int           // uploads in progress
+
+	writers atomic.Int64 // that share the connection
+}
+
+// noteTiny records how long the upload of a tiny object took.
+func (p *pace) noteTiny(took time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.latency == 0 || took < p.latency {
+		p.latency = took
+	}
 }
 
 // begin notes the start of an upload of size bytes. Call end with its result.
@@ -52,7 +67,10 @@ func (p *pace) begin(size int) (end func(stored bool)) {
 		// Uploads share the connection, so count all that have ended meanwhile.
 		p.delivered += int64(size)
 		took := max(time.Since(began), time.Millisecond)
-		rate := float64(p.delivered-before) / took.Seconds()
+
+		// A cloud drive takes seconds for any request, which calls for larger packs rather than smaller ones.
+		sending := max(took-p.latency, took/4)
+		rate := float64(p.delivered-before) / sending.Seconds()
 
 		// A short upload of little data measures only the latency.
 		if size >= minPack || took >= backlogTime {
@@ -68,19 +86,30 @@ func (p *pace) forget() {
 	p.rate = 0
 }
 
-// limits returns the size of a full backlog, and the size from which a pack should be uploaded, in bytes.
+// slow reports whether the connection is known to be slower than slowRate.
+func (p *pace) slow() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.rate > 0 && p.rate < slowRate
+}
+
+// limits returns the size of one Writer's full backlog, and the size from which it should upload a pack, in bytes.
 func (p *pace) limits() (backlog, pack int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case p.rate > 0:
 		backlog = int64(p.rate * backlogTime.Seconds())
-		return backlog, max(backlog/uploads, minPack)
+		pack = backlog / uploads
 	case p.running > 0:
 		// Keep the second pack open until the first has arrived, so that a fast connection gets only one small pack.
-		return 2 * firstPack, 2 * firstPack
+		backlog, pack = 2*firstPack, 2*firstPack
+	default:
+		backlog, pack = 2*firstPack, firstPack
 	}
-	return 2 * firstPack, firstPack
+
+	n := max(p.writers.Load(), 1)
+	return backlog / n, max(pack/n, minPack)
 }
 
 // backlog counts the bytes that a Writer has accepted but not uploaded. It is safe for concurrent use.

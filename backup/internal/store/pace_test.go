@@ -134,6 +134,9 @@ func TestSlowUplink(t *testing.T) {
 		if took := time.Since(began); took > 2*backlogTime || u.longest > 2*backlogTime {
 			t.Errorf("finishing took %v, and the longest request %v", took, u.longest)
 		}
+		if u.indexes < len(u.packs)/2 {
+			t.Errorf("%d index objects for %d packs", u.indexes, len(u.packs))
+		}
 		for _, size := range u.packs[:len(u.packs)-uploads] {
 			if s.Small(size, 1) {
 				t.Errorf("a prune would upload a pack of %d bytes again", size)
@@ -205,6 +208,45 @@ func TestWritersShareMemory(t *testing.T) {
 		share := int64(s.format.PackSize / n)
 		if largest := slices.Max(u.packs); largest < share || largest > share+2*testChunk || writers.Load() != 0 {
 			t.Errorf("packs of %v bytes, and %d writers are left", u.packs, writers.Load())
+		}
+	})
+}
+
+// Several folders are backed up at once, and must together stay within the limits of one.
+func TestWritersShareUplink(t *testing.T) {
+	overUplink(t, 2, func(t *testing.T, u *uplink, s *Store) {
+		const n, chunks = 3, 16
+		var all sync.WaitGroup
+		for i, w := range [n]*Writer{s.NewWriter(t.Context()), s.NewWriter(t.Context()), s.NewWriter(t.Context())} {
+			all.Go(func() {
+				submit(w, i*chunks, (i+1)*chunks)
+				if err := w.Finish(); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		all.Wait()
+		if u.longest >= longestUpload {
+			t.Errorf("a request took %v", u.longest)
+		}
+	})
+}
+
+// A cloud drive is fast, but takes ten seconds to answer any request.
+func TestLatencyIsNotSlowness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const latency, bytesPerSecond = 10 * time.Second, 5e6
+		var p pace
+		p.noteTiny(time.Minute) // during an outage
+		p.noteTiny(latency)
+		for range 5 {
+			backlog, _ := p.limits()
+			end := p.begin(int(backlog))
+			time.Sleep(latency + time.Duration(backlog)*time.Second/bytesPerSecond)
+			end(true)
+		}
+		if p.rate < 0.9*bytesPerSecond || p.rate > 1.1*bytesPerSecond {
+			t.Errorf("measured %.0f bytes per second", p.rate)
 		}
 	})
 }

@@ -122,6 +122,7 @@ func (s *Store) NewRewriter(ctx context.Context, packs map[pack.Name]bool) *Writ
 		working:   newWorkCount(),
 		uploading: newWorkCount(),
 	}
+	s.pace.writers.Add(1)
 	w.trees.compressor = pack.NewCompressor()
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
 
@@ -216,6 +217,7 @@ func (w *Writer) Finish() error {
 	if w.counted.Swap(true) {
 		writers.Add(-1)
 	}
+	w.store.pace.writers.Add(-1)
 
 	err := context.Cause(w.ctx)
 	w.cancel(nil)
@@ -456,7 +458,7 @@ func (w *Writer) upload(p *openPack) error {
 	w.packs.Add(1)
 	w.notePackStored(p.manifest)
 	w.backlog.add(-p.size)
-	if w.indexIsDue(p) {
+	if w.indexIsDue() {
 		return w.publishAll()
 	}
 	return w.publish(indexPacks, indexChunks)
@@ -489,18 +491,15 @@ func (w *Writer) uploadInPieces(p *openPack) error {
 	return nil
 }
 
-// indexIsDue reports whether enough time has passed since it last returned true. p has just been uploaded.
-func (w *Writer) indexIsDue(p *openPack) bool {
+// indexIsDue reports whether the packs that have been uploaded should be indexed now.
+func (w *Writer) indexIsDue() bool {
 	// An unindexed pack is not only sent twice: a prune also has to verify and often to repack its duplicates. On a slow
 	// connection, that costs far more than another index object.
-	wait := indexTime
-	if p.size < w.store.format.PackSize/8 {
-		wait /= 2
-	}
+	slow := w.store.pace.slow()
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if time.Since(w.indexed) < wait {
+	if !slow && time.Since(w.indexed) < indexTime {
 		return false
 	}
 	w.indexed = time.Now()
