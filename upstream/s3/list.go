@@ -20,6 +20,9 @@ const (
 	// sortedProof is how many keys must arrive in ascending order to rule out coincidence.
 	sortedProof = 100
 
+	// pageKeys is the usual number of keys in one response.
+	pageKeys = 1000
+
 	// maxUnsorted limits the memory that an unsorted listing takes to about 500 MB.
 	maxUnsorted = 2_000_000
 )
@@ -31,10 +34,8 @@ func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 	}
 
 	all, err := s.collect(ctx, s.prefix+prefix)
-	if errors.Is(err, errSorted) {
-		return s.stream(ctx, prefix, after, fn)
-	}
-	if err != nil {
+	more := errors.Is(err, errSorted)
+	if err != nil && !more {
 		return fmt.Errorf("listing %q: %w", prefix, err)
 	}
 
@@ -49,6 +50,10 @@ func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 		if err := fn(info); err != nil {
 			return err
 		}
+		after = info.Name
+	}
+	if more {
+		return s.stream(ctx, prefix, after, fn)
 	}
 	return nil
 }
@@ -57,7 +62,8 @@ func (s *Backend) List(ctx context.Context, prefix, after string, fn func(upstre
 var errSorted = errors.New("the listing is sorted")
 
 // collect lists the objects under prefix and sorts them in memory, for services that return unsorted listings. The
-// names in the result are full S3 keys. It stops early with errSorted if the service appears to sort after all.
+// names in the result are full S3 keys. If the first page is full and sorted, collect returns only that page, along
+// with errSorted.
 func (s *Backend) collect(ctx context.Context, prefix string) ([]upstream.Info, error) {
 	var all []upstream.Info
 	byName := func(a, b upstream.Info) int { return strings.Compare(a.Name, b.Name) }
@@ -66,7 +72,7 @@ func (s *Backend) collect(ctx context.Context, prefix string) ([]upstream.Info, 
 		return s.listKeys(ctx, prefix, "", func(info upstream.Info) error {
 			all = append(all, info)
 			switch {
-			case len(all) == sortedProof && slices.IsSortedFunc(all, byName):
+			case len(all) == pageKeys && slices.IsSortedFunc(all, byName):
 				return errSorted
 			case len(all) > maxUnsorted:
 				return fmt.Errorf("the service does not sort its listings, and has more than %d objects", maxUnsorted)
@@ -77,15 +83,15 @@ func (s *Backend) collect(ctx context.Context, prefix string) ([]upstream.Info, 
 
 	// Storj treats a prefix that does not end in a slash differently: older projects sort it, and newer ones refuse it.
 	folder := prefix[:strings.LastIndexByte(prefix, '/')+1]
-	switch {
-	case errors.Is(err, errSorted) && prefix == folder:
-		s.sorts.Store(true)
-	case answerOf(err).StatusCode == http.StatusNotImplemented && prefix != folder:
+	if answerOf(err).StatusCode == http.StatusNotImplemented && prefix != folder {
 		all, err = s.collect(ctx, folder)
 		return slices.DeleteFunc(all, func(i upstream.Info) bool { return !strings.HasPrefix(i.Name, prefix) }), err
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, errSorted) {
 		return nil, err
+	}
+	if len(all) >= sortedProof && prefix == folder && slices.IsSortedFunc(all, byName) {
+		s.sorts.Store(true)
 	}
 
 	slices.SortFunc(all, byName)
@@ -94,7 +100,7 @@ func (s *Backend) collect(ctx context.Context, prefix string) ([]upstream.Info, 
 			return nil, fmt.Errorf("storage lists %q twice: %w", all[i].Name, upstream.ErrDamaged)
 		}
 	}
-	return all, nil
+	return all, err
 }
 
 // stream implements List without buffering, for services that return sorted listings. After a failed request, it

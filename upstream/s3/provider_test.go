@@ -2,6 +2,7 @@ package s3_test
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/md5"
 	"encoding/xml"
 	"errors"
@@ -375,6 +376,39 @@ func TestLifecycle(t *testing.T) {
 		status, body = refusal, "<Error><Code>"+code+"</Code></Error>"
 		if got, err := b.Lifecycle(t.Context()); err != nil || (got != nil) != (refusal == 404) {
 			t.Errorf("%s: got %+v, %v", code, got, err)
+		}
+	}
+}
+
+// The page that proves the order of a listing is used, and not requested again.
+func TestSortedListingIsReadOnce(t *testing.T) {
+	server := testminio.Start(t)
+	for keys, pages := range map[int]int{150: 1, 1500: 2} {
+		var all []string
+		for i := range keys {
+			all = append(all, fmt.Sprintf("%04d", i))
+		}
+
+		c := s3Config(t, server)
+		c.Prefix = ""
+		requests := 0
+		b := openWith(t, c, func(r *http.Request) (*http.Response, error) {
+			requests++
+			after := cmp.Or(r.URL.Query().Get("continuation-token"), r.URL.Query().Get("start-after"))
+			rest := slices.DeleteFunc(slices.Clone(all), func(key string) bool { return key <= after })
+			keys := rest[:min(len(rest), 1000)]
+			return page(r, 200, fmt.Sprintf(`<ListBucketResult><IsTruncated>%t</IsTruncated>
+				<NextContinuationToken>%s</NextContinuationToken><Contents><Key>%s</Key></Contents></ListBucketResult>`,
+				len(keys) < len(rest), keys[len(keys)-1], strings.Join(keys, "</Key></Contents><Contents><Key>"))), nil
+		})
+
+		var listed []string
+		err := b.List(t.Context(), "", all[9], func(info upstream.Info) error {
+			listed = append(listed, info.Name)
+			return nil
+		})
+		if err != nil || !slices.Equal(listed, all[10:]) || requests != pages {
+			t.Errorf("listed %d of %d keys with %d requests: %v", len(listed), keys-10, requests, err)
 		}
 	}
 }
