@@ -50,6 +50,15 @@ type Config struct {
 	Format   store.Format     // zero: [store.DefaultFormat]
 }
 
+// SmallFormat is for computers with little memory. It has the default chunks, so it deduplicates against the backups of
+// other computers.
+func SmallFormat() store.Format {
+	f := store.DefaultFormat
+	f.PackSize = 8 << 20
+	f.Cores = 1
+	return f
+}
+
 // PhoneFormat is tuned for phones. Compared with the default, it uses less memory, loses less work when the process
 // is killed, and uploads less of a modified database.
 var PhoneFormat = store.Format{

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"coffer/internal/action"
+	gc "coffer/internal/collector"
 	"coffer/internal/disk"
 	"coffer/upstream"
 )
@@ -76,7 +77,7 @@ func newTarget(d *Daemon, c targetPlan, at store) *target {
 	t := &target{
 		daemon:   d,
 		config:   c,
-		slots:    make(chan struct{}, backupSlots),
+		slots:    make(chan struct{}, slotCount()),
 		longSlot: make(chan struct{}, 1),
 		here:     c.Disk == "",
 		flushed:  true,
@@ -534,6 +535,14 @@ func (t *target) backsUp(within time.Duration) bool {
 		age, _, _ := j.running()
 		return j.target.primary() == t && (age > 0 || wait <= within)
 	})
+}
+
+// slotCount returns the number of ordinary slots of a target. Each running backup needs about 20 MB at least.
+func slotCount() int {
+	if gc.Scarce() {
+		return 1
+	}
+	return backupSlots
 }
 
 // acquireSlot waits until another backup may run on the target, and returns a function that releases the slot. ok is

@@ -12,6 +12,7 @@ import (
 	"coffer/backup"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
+	"coffer/internal/collector"
 	"coffer/internal/errhint"
 	"coffer/internal/telemetry"
 	"coffer/keyring"
@@ -111,6 +112,9 @@ func (rs Repositories) config(keys *seal.Keys) backup.Config {
 	u := rs.target.Machine.Settings
 	c := backup.Config{Backend: keyring.Repository(rs.target.backend, keys.RepositoryID()), Keys: keys,
 		StateDir: u.StateDir, Log: rs.target.Machine.Log.Named("backup")}
+	if collector.Scarce() {
+		c.Format = backup.SmallFormat()
+	}
 	if u.CacheDir != "" {
 		c.CacheDir = filepath.Join(u.CacheDir, keys.RepositoryID().String())
 	}

@@ -35,6 +35,10 @@ func Limit() {
 	}
 }
 
+// Scarce reports whether the process must stay below 512 MiB, because of GOMEMLIMIT or the limit that [Limit] has set.
+// Callers then trade speed for memory, since the collector cannot free buffers that are in use.
+func Scarce() bool { return debug.SetMemoryLimit(-1) < 512<<20 }
+
 // adjust sets the GC percentage for the current live heap and schedules itself to run after the next collection. The
 // parameter is required by [runtime.AddCleanup].
 func adjust(struct{}) {
