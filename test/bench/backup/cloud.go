@@ -7,6 +7,7 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,6 +25,9 @@ const (
 	packet    = 32 << 10
 )
 
+// letter is the file that changes between backups.
+const letter = "00/letter"
+
 // cloudSteps are the steps of the cloud workload. The last three run on a machine without settings or cache.
 var cloudSteps = []string{"first", "change", "unchanged", "restore", "one-file", "list"}
 
@@ -31,7 +35,8 @@ var cloudSteps = []string{"first", "change", "unchanged", "restore", "one-file",
 func cloud(t *testing.T, rep int) {
 	source, server := makeSource(t, "cloud"), testminio.Start(t)
 	distant := *server
-	distant.Endpoint = "http://" + relay(t, strings.TrimPrefix(server.Endpoint, "http://"))
+	var direct atomic.Bool
+	distant.Endpoint = "http://" + relay(t, strings.TrimPrefix(server.Endpoint, "http://"), &direct)
 	tools := newTools(t, &distant, source.Home)
 	if rep%2 == 1 {
 		slices.Reverse(tools)
@@ -39,7 +44,7 @@ func cloud(t *testing.T, rep int) {
 
 	for _, step := range cloudSteps[:3] {
 		if step == "change" {
-			source.Write("letter", "Dear Anna")
+			source.Write(letter, "Dear Anna")
 		}
 		for _, o := range tools {
 			measure(o, server, "cloud/"+step, "backup")
@@ -56,25 +61,41 @@ func cloud(t *testing.T, rep int) {
 		fresh.Sh("find out -name letter | xargs grep -q Anna")
 	}
 
-	for i := range int(200 * *scale) {
-		source.Write("letter", fmt.Sprint("version ", i))
-		for _, o := range tools {
-			o.run("backup")
-		}
+	direct.Store(true)
+	for _, o := range tools {
+		o.addSnapshots(source)
 	}
+	direct.Store(false)
 	for _, o := range tools {
 		measure(o.onNewMachine(&distant, source.Home), server, "cloud/list", "list")
 	}
 }
 
+// addSnapshots increases the number of snapshots to 200, at any scale. To save time, restic copies most of
+// them, which makes no difference to its listing.
+func (o tool) addSnapshots(source *testuser.Machine) {
+	backups, doublings := 198, 0 // coffer has written no snapshot for the backup without changes
+	if o.name == "restic" {
+		backups, doublings = 22, 3
+	}
+
+	for i := range backups {
+		source.Write(letter, fmt.Sprint("version ", i))
+		o.run("backup")
+	}
+	for i := range doublings {
+		o.Must(testuser.Program(o.T, "restic"), "rewrite", "--new-host", fmt.Sprint("copy", i))
+	}
+}
+
 // onNewMachine returns o on a machine that has only the address and the keys of the repository.
 func (o tool) onNewMachine(server *testminio.Server, source string) tool {
-	letter := source + "/letter"
+	file := source + "/" + letter
 	if o.name == "restic" {
 		o.Machine = newResticMachine(o.T, server)
 		o.commands = map[string]string{
 			"restore":  o.commands["restore"],
-			"one-file": "restore -q latest --target out --include " + letter,
+			"one-file": "restore -q latest --target out --include " + file,
 			"list":     "snapshots",
 		}
 		return o
@@ -84,7 +105,7 @@ func (o tool) onNewMachine(server *testminio.Server, source string) tool {
 	o.Machine = testuser.New(o.T, server.Env()...)
 	o.commands = map[string]string{
 		"restore":  o.commands["restore"] + open,
-		"one-file": "restore " + letter + " --to out" + open,
+		"one-file": "restore " + file + " --to out" + open,
 		"list":     "history" + open,
 	}
 	return o
@@ -101,8 +122,8 @@ func reportCloud() {
 }
 
 // relay returns an address that forwards connections to the given one, with a delay and a common bandwidth limit. It
-// does not model TCP's slow start or the loss of packets.
-func relay(t *testing.T, to string) (address string) {
+// does not model TCP's slow start or the loss of packets. Connections that are made while direct is set have no delay.
+func relay(t *testing.T, to string, direct *atomic.Bool) (address string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	t.Cleanup(func() { l.Close() })
@@ -110,13 +131,17 @@ func relay(t *testing.T, to string) (address string) {
 
 	serve := func(client net.Conn) {
 		defer client.Close()
-		time.Sleep(roundTrip) // the handshake
+		delay := roundTrip / 2
+		if direct.Load() {
+			delay = 0
+		}
+		time.Sleep(2 * delay) // the handshake
 		server, err := net.Dial("tcp", to)
 		if err != nil {
 			return
 		}
-		go forward(server, client, up)
-		forward(client, server, down)
+		go forward(server, client, up, delay)
+		forward(client, server, down, delay)
 	}
 	go func() {
 		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
@@ -127,7 +152,7 @@ func relay(t *testing.T, to string) (address string) {
 }
 
 // forward copies one direction of a connection, and then closes dst.
-func forward(dst io.WriteCloser, src io.Reader, limit *rate.Limiter) {
+func forward(dst io.WriteCloser, src io.Reader, limit *rate.Limiter, delay time.Duration) {
 	type delayed struct {
 		data []byte
 		due  time.Time
@@ -141,7 +166,7 @@ func forward(dst io.WriteCloser, src io.Reader, limit *rate.Limiter) {
 			if err != nil || limit.WaitN(context.Background(), n) != nil {
 				return
 			}
-			inFlight <- delayed{data[:n], time.Now().Add(roundTrip / 2)}
+			inFlight <- delayed{data[:n], time.Now().Add(delay)}
 		}
 	}()
 

@@ -17,7 +17,7 @@ import (
 //	tree      the sources of the Go distribution
 //	big       one file of 4 GiB
 //	database  an SQLite database with 100,000 rows of 1 kB
-//	cloud     60 photos of 4 MB, and 5,000 files of 4 kB
+//	cloud     60 photos of 4 MB, and 5,000 files of 4 kB in folders of 250
 func makeSource(t *testing.T, workload string) *testuser.Machine {
 	m, random := testuser.New(t), rand.NewChaCha8([32]byte{})
 	write := func(name string, size int64) {
@@ -49,7 +49,9 @@ func makeSource(t *testing.T, workload string) *testuser.Machine {
 			write(fmt.Sprintf("%03d.jpg", i), 4e6)
 		}
 		for i := range int(5000 * *scale) {
-			write(fmt.Sprintf("%04d.doc", i), 4e3)
+			data := make([]byte, 4e3)
+			random.Read(data)
+			m.Write(fmt.Sprintf("%02d/%04d.doc", i/250, i), string(data))
 		}
 	case "big":
 		write("big", int64(4<<30**scale))
