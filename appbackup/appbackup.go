@@ -67,7 +67,7 @@ type Config struct {
 	Files string
 
 	// Keep is how long a snapshot can be restored, unless the drive is full. Zero means a week. The newest snapshot is
-	// always kept, but the others expire early if the phone's clock jumps ahead.
+	// always kept. If the phone's clock jumps ahead, the others expire up to two days early.
 	Keep time.Duration
 
 	// Account is required for passwords and optional otherwise. Without it, a restore cannot detect that the drive

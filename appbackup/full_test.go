@@ -105,6 +105,63 @@ func TestVideoHoldsNothingBack(t *testing.T) {
 	})
 }
 
+// Dropping the earlier exports would not make the video fit. Dropping the snapshots with a deleted file might.
+func TestVideoCostsNoHistory(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, key := firstPhone(t, drive, nil)
+		drive.leaveRoom(1 << 20)
+		p.addFile("video", randomText(5<<20))
+
+		time.Sleep(day)
+		tuesday := time.Now()
+		p.addFile("deleted", "hill")
+		wantCode(t, p.say("tuesday"), ErrFull)
+		time.Sleep(day)
+		wednesday := time.Now()
+		must(t, os.Remove(filepath.Join(p.config.Files, "deleted")))
+		wantCode(t, p.say("wednesday"), ErrFull)
+
+		for _, before := range []time.Time{tuesday, wednesday} {
+			if earlier, err := restoredBefore(t, drive.copy(), key, before); err != nil || earlier.chat != "monday" {
+				t.Errorf("restored %q: %v", earlier.chat, err)
+			}
+		}
+	})
+}
+
+// slowClock is a drive whose clock has fallen behind the phone's by a month at the given time.
+type slowClock struct {
+	*cloud
+	since time.Time
+}
+
+func (d slowClock) List(ctx context.Context) ([]Object, error) {
+	all, err := d.cloud.List(ctx)
+	for i, o := range all {
+		if o.Time.After(d.since) {
+			all[i].Time = o.Time.Add(-30 * day)
+		}
+	}
+	return all, err
+}
+
+func TestClockJumpKeepsHistory(t *testing.T) {
+	withFakeClock(t, func(t *testing.T) {
+		drive := newCloud()
+		p, key := firstPhone(t, slowClock{drive, time.Now().Add(time.Hour)}, nil)
+		time.Sleep(31 * day)
+		jumped := time.Now()
+		for range 3 {
+			must(t, p.say(time.Now().String()))
+			time.Sleep(day)
+		}
+		if earlier, err := restoredBefore(t, drive, key, jumped); err != nil || earlier.chat != "monday" {
+			t.Errorf("restored %q: %v", earlier.chat, err)
+		}
+	})
+}
+
 // The app copies a video to another folder and deletes the original, which changes its timestamp.
 func TestMovedVideoSurvivesFullDrive(t *testing.T) {
 	need.Slow(t)

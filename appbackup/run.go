@@ -28,9 +28,9 @@ var checkpointEvery = 30 * time.Second
 // days, or if it sees signs of damage, Run verifies all metadata and about 32 MiB of the data, and repairs them.
 //
 // After an error, [Backup.Status] shows whether the export was stored, and which files are missing. Errors include:
-//   - [ErrFull]: the export, some files or the reserve for the next exports do not fit. Run then frees all space that
-//     is needed neither for the newest export, nor for the files that the app still has, nor for previous phones'
-//     snapshots. This takes two more nights.
+//   - [ErrFull]: the export, some files or the reserve for the next exports do not fit. Run then frees the space of
+//     the files that the app has deleted, and unless only files are missing, that of earlier exports. It keeps previous
+//     phones' snapshots. Freeing space takes two more nights.
 //   - [ErrMoved]: another phone owns the backup, or StateDir has been rolled back.
 //   - [ErrNoBackup]: the backup was deleted, or this is a different drive; see [Backup.Move].
 //   - [ErrInput]: Export wrote nothing, or Files is missing or contains a database.
@@ -90,7 +90,7 @@ func (c *call) afterBackup(ctx context.Context, s *snapshot.Snapshot, backupErr 
 		vaultErr = c.checkVault(ctx)
 	}
 	if isDue(c.Maintained) {
-		driveErr = c.maintain(ctx, errors.Is(backupErr, upstream.ErrFull))
+		driveErr = c.maintain(ctx, shortageOf(backupErr))
 	}
 	return cmp.Or(driveErr, backupErr, noteErr, vaultErr)
 }

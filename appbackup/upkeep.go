@@ -12,6 +12,7 @@ import (
 
 	"coffer/backup/maintenance"
 	"coffer/backup/snapshot"
+	"coffer/keyring"
 	"coffer/upstream"
 )
 
@@ -27,6 +28,11 @@ const (
 
 	defaultKeep = 7 * 24 * time.Hour
 
+	// The phone's clock may jump ahead, so a snapshot must also be old by the drive's clock. That clock is read from the
+	// newest object in the listing, which is normally last night's. driveClockLag allows for one missed night.
+	driveClockLag   = 2 * 24 * time.Hour
+	snapshotsFolder = "snapshots/" // see backup/FORMAT.md
+
 	// previousPhoneRetention is how long previous phones' snapshots are kept after this phone's first snapshot.
 	previousPhoneRetention = 30 * 24 * time.Hour
 )
@@ -37,9 +43,29 @@ var errOlderLost = fmt.Errorf("%w: the drive has lost older backups, or parts of
 // indicates a wrong clock and also counts as due.
 func isDue(last time.Time) bool { return time.Since(last).Abs() >= maintenanceInterval }
 
+// A shortage says what a backup has found no room for.
+type shortage int
+
+const (
+	noShortage     shortage = iota
+	shortOfFiles            // only some files did not fit
+	shortOfExports          // the export or the reserve did not fit
+)
+
+// shortageOf classifies the error of [call.backUp].
+func shortageOf(err error) shortage {
+	switch {
+	case !errors.Is(err, upstream.ErrFull):
+		return noShortage
+	case errors.As(err, new(filesFullError)):
+		return shortOfFiles
+	}
+	return shortOfExports
+}
+
 // maintain applies the retention policy, and checks the repository if that is due or if there are signs of damage. If
 // the drive is full, it frees as much space as it may, and maintenance remains due.
-func (c *call) maintain(ctx context.Context, full bool) error {
+func (c *call) maintain(ctx context.Context, short shortage) error {
 	// Check ownership again, since the backup may have taken hours.
 	if err := c.checkOwner(ctx); err != nil {
 		return err
@@ -47,7 +73,7 @@ func (c *call) maintain(ctx context.Context, full bool) error {
 
 	// The prune goes first, because a repair needs room, and because the operating system may end every run before a
 	// check finishes.
-	err := c.forgetAndPrune(ctx, full)
+	err := c.forgetAndPrune(ctx, short)
 	damaged := isDamage(err)
 	if err != nil && !damaged {
 		return err
@@ -61,12 +87,12 @@ func (c *call) maintain(ctx context.Context, full bool) error {
 		}
 	}
 	if damaged {
-		if err := c.forgetAndPrune(ctx, full); err != nil {
+		if err := c.forgetAndPrune(ctx, short); err != nil {
 			return err
 		}
 	}
 
-	if !full {
+	if short == noShortage {
 		c.Maintained = time.Now()
 	}
 	return c.save()
@@ -74,7 +100,7 @@ func (c *call) maintain(ctx context.Context, full bool) error {
 
 // forgetAndPrune marks expired snapshots as deleted, and frees the space of those that were marked two nights ago. It
 // returns an error for which [isDamage] is true if it finds damage, and makes no change if snapshots have been lost.
-func (c *call) forgetAndPrune(ctx context.Context, full bool) error {
+func (c *call) forgetAndPrune(ctx context.Context, short shortage) error {
 	if _, err := c.repo.Snapshots(ctx); err != nil {
 		return err
 	}
@@ -83,7 +109,7 @@ func (c *call) forgetAndPrune(ctx context.Context, full bool) error {
 	}
 
 	// Even without room for a tombstone, the prune can delete what earlier ones have marked.
-	forgetErr := c.forget(ctx, full)
+	forgetErr := c.forget(ctx, short)
 	if forgetErr != nil && !errors.Is(forgetErr, upstream.ErrFull) {
 		return forgetErr
 	}
@@ -177,8 +203,8 @@ func (c *call) repair(ctx context.Context, part maintenance.Part) (gaveUp bool, 
 }
 
 // forget marks the expired snapshots as deleted, including those from the user's previous phones. If the drive is
-// full, it keeps only this phone's newest snapshot, and removes the files that the app has deleted from that one.
-func (c *call) forget(ctx context.Context, full bool) error {
+// full, it also removes the files that the app has deleted from this phone's newest snapshot.
+func (c *call) forget(ctx context.Context, short shortage) error {
 	all, err := c.phoneSnapshots(ctx)
 	if err != nil {
 		return err
@@ -200,13 +226,15 @@ func (c *call) forget(ctx context.Context, full bool) error {
 	}
 	var ids []string
 	if mayExpire {
-		ids = c.expired(own, full)
+		if ids, err = c.expired(ctx, own, short); err != nil {
+			return err
+		}
 	}
 	if mayExpire && claimAge >= previousPhoneRetention {
 		ids = append(ids, c.expiredOfEarlierPhones(all)...)
 	}
 	for _, s := range all {
-		if full && c.isOwnCheckpoint(s) {
+		if short != noShortage && c.isOwnCheckpoint(s) {
 			ids = append(ids, s.ID)
 		}
 	}
@@ -216,7 +244,7 @@ func (c *call) forget(ctx context.Context, full bool) error {
 			return fmt.Errorf("forgetting old backups: %w", err)
 		}
 	}
-	if full && mayExpire {
+	if short != noShortage && mayExpire {
 		return c.purgeDeletedFiles(ctx, own[len(own)-1])
 	}
 	return nil
@@ -244,22 +272,56 @@ func (c *call) mayExpire(ctx context.Context, all, own []*snapshot.Snapshot) (bo
 	return err == nil && len(lacking) == 0, err
 }
 
-// expired returns the IDs of the snapshots that are older than [Config.Keep], or are not the last of their hour. If the
-// drive is full, it returns all but the newest. The input must be sorted oldest first, and must not be empty.
-func (c *call) expired(own []*snapshot.Snapshot, full bool) (ids []string) {
-	var keep snapshot.Keep
-	if !full {
-		keep.Within = cmp.Or(c.config.Keep, defaultKeep)
+// expired returns the IDs of the snapshots that are older than [Config.Keep], or are not the last of their hour. If
+// files do not fit, it adds the snapshots that have deleted files, and if exports do not fit, all but the newest. The
+// input must be sorted oldest first, and must not be empty.
+func (c *call) expired(ctx context.Context, own []*snapshot.Snapshot, short shortage) (ids []string, err error) {
+	older, newest := own[:len(own)-1], own[len(own)-1]
+	var wasteful map[*snapshot.Snapshot]bool
+	if short == shortOfFiles {
+		if wasteful, err = c.withDeletedFiles(ctx, older, newest); err != nil {
+			return nil, err
+		}
 	}
 
-	tooOld := keep.Expired(own, nil)
+	keep := snapshot.Keep{Within: cmp.Or(c.config.Keep, defaultKeep)}
+	oldByPhone := keep.Expired(own, nil)
 	lastOfHour := snapshot.Hourly(own, len(own))
-	for _, s := range own {
-		if !lastOfHour[s] || slices.Contains(tooOld, s) {
+	for _, s := range older {
+		ageByDrive, err := c.backend.age(ctx, keyring.Folder(c.Profile.Repository)+snapshotsFolder+s.ID)
+		if err != nil {
+			return nil, err
+		}
+		tooOld := slices.Contains(oldByPhone, s) && ageByDrive+driveClockLag >= keep.Within
+		if tooOld || !lastOfHour[s] || wasteful[s] || short == shortOfExports {
 			ids = append(ids, s.ID)
 		}
 	}
-	return ids
+	return ids, nil
+}
+
+// withDeletedFiles returns those of the older snapshots that have a file, or a version of one, that the newest lacks.
+func (c *call) withDeletedFiles(
+	ctx context.Context, older []*snapshot.Snapshot, newest *snapshot.Snapshot,
+) (map[*snapshot.Snapshot]bool, error) {
+	current := make(map[fileStamp]bool)
+	err := c.walkFiles(ctx, newest, func(_ string, e snapshot.Entry) { current[stampOf(e.Size, e.ModTime)] = true })
+	if err != nil {
+		return nil, err
+	}
+
+	found := make(map[*snapshot.Snapshot]bool)
+	for _, s := range older {
+		err := c.walkFiles(ctx, s, func(_ string, e snapshot.Entry) {
+			if !e.Missing && !current[stampOf(e.Size, e.ModTime)] {
+				found[s] = true
+			}
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
 }
 
 // purgeDeletedFiles removes the files that the app no longer has from the snapshot s. If the next export does not

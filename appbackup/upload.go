@@ -44,6 +44,11 @@ type upload struct {
 	deferred map[string]int64   // the sizes of the deferred files in bytes, by path in Files
 }
 
+// filesFullError marks an [upstream.ErrFull] that has occurred with the export and the reserve in place.
+type filesFullError struct{ error }
+
+func (e filesFullError) Unwrap() error { return e.error }
+
 // backUp exports the app's data, and stores it along with the files. It records each snapshot for [Backup.Status].
 //
 // It returns the last snapshot, or nil if the export was not stored. A snapshot comes with an error if it lacks files,
@@ -68,7 +73,9 @@ func (c *call) backUp(ctx context.Context) (*snapshot.Snapshot, error) {
 	// New files must not take the room of the next exports.
 	err = c.backend.fillReserve(ctx, u.reserve)
 	if err == nil {
-		err = u.storeFiles(ctx)
+		if err = u.storeFiles(ctx); errors.Is(err, upstream.ErrFull) {
+			err = filesFullError{err}
+		}
 	}
 	if errors.Is(err, upstream.ErrFull) {
 		const text = "the export is stored, but the drive is nearly full (files without room: %d): %w"
