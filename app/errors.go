@@ -126,7 +126,7 @@ var causes = []struct {
 		advice.Say("Mount it. If it is meant to be empty, set allow_unmounted = true for the folder.")},
 	{backup.ErrBusy, Failed, advice.Do("Try again when it has finished", action.ShowStatus)},
 	{upstream.ErrDamaged, Damaged, advice.Do("", action.Repair)},
-	{disk.ErrNotMounted, Temporary, advice.Say("Plug the disk in and try again.")},
+	{disk.ErrNotMounted, Temporary, advice.Say("Plug the disk in and try again.").Say(report.StayUnplugged)},
 	{upstream.ErrUnavailable, Temporary,
 		advice.Say("Check the network and the address, or plug the disk in. Then try again.")},
 	{upstream.ErrFull, Failed, machine.FullHint},

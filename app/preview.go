@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"coffer/backup/report"
+	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
@@ -67,6 +69,9 @@ func (a *App) reportPreview(p history.Preview, o history.RestoreOptions) {
 	if o.Exact {
 		a.say("%s would move to Replaced.", human.Count(p.Extra.Count, "other file"))
 	}
+	if p.Later.Count > 0 {
+		a.say("Later versions of %s would be put in a separate folder.", human.Count(p.Later.Count, "file"))
+	}
 }
 
 // reportFileSet lists the first files of a set, each after the action that applies to it.
@@ -105,11 +110,7 @@ func missingSummary(name string, r history.Restored) (done, partly string) {
 func obstacleGaps(o history.Obstacles) []report.Gap {
 	var gaps []report.Gap
 	for _, s := range o.Shortages {
-		gaps = append(gaps, report.Gap{
-			Kind: report.Blocked,
-			Text: s.String(),
-			Hint: advice.Say("Free some space, or restore one folder at a time."),
-		})
+		gaps = append(gaps, report.Gap{Kind: report.Blocked, Text: s.String(), Hint: shortageHint(s)})
 	}
 	for _, u := range o.InUse {
 		gaps = append(gaps, report.Gap{
@@ -121,15 +122,35 @@ func obstacleGaps(o history.Obstacles) []report.Gap {
 	return gaps
 }
 
+// shortageHint says how to get past a lack of space, starting with what loses nothing.
+func shortageHint(s history.Shortage) advice.Hint {
+	switch {
+	case s.MakeRoomHelps():
+		return advice.Say("Add --make-room to delete replaced files that the backups also have, instead of keeping them twice.")
+	case s.DiscardHelps():
+		return advice.Say("Free some space, or restore to another disk with --to. " +
+			"You can also add --discard, but that deletes replaced files which are in no backup.")
+	}
+	return advice.Say("Free some space, or restore to another disk with --to.")
+}
+
 // explainBlocked adds a hint to a [history.BlockedError], listing what blocks the restore. It returns other errors
-// unchanged.
-func explainBlocked(err error) error {
+// unchanged. withRoom is the same rewind with --make-room, or the zero action if it cannot be named.
+func explainBlocked(err error, withRoom action.Action) error {
 	blocked, ok := errors.AsType[*history.BlockedError](err)
 	if !ok {
 		return err
 	}
 
 	var hint advice.Hint
+	remains := func(s history.Shortage) bool { return !s.MakeRoomHelps() }
+	if len(blocked.InUse) == 0 && !withRoom.IsZero() && !slices.ContainsFunc(blocked.Shortages, remains) {
+		for _, s := range blocked.Shortages {
+			hint = hint.Say(s.String())
+		}
+		return errhint.Advise(err, hint.Do("To delete replaced files that the backups also have, instead of keeping them twice", withRoom))
+	}
+
 	for _, g := range obstacleGaps(blocked.Obstacles) {
 		hint = hint.Say(g.Text + " " + g.Hint.Line())
 	}

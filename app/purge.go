@@ -225,7 +225,7 @@ func findHolders(
 			gaps = append(gaps, report.Gap{
 				Kind: report.Offline,
 				Text: fmt.Sprintf("%q %s, and may still hold %s.", t.Name, whyUnreachable(t), name),
-				Hint: advice.Say("Connect it and repeat the removal."),
+				Hint: advice.Say("Connect it and repeat the removal.").Say(report.StayUnplugged),
 			})
 		case err != nil:
 			gaps = append(gaps, gapOf(report.NotRead, fmt.Errorf("%q may still hold %s: %w", t.Name, name, err)))

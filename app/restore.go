@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -99,7 +100,7 @@ func (a *App) restoreItems(
 	// An obstacle at a later path must not stop the restore halfway.
 	if o.Exact && !o.Force && len(paths) > 1 {
 		if err := h.CheckExact(ctx, paths, o); err != nil {
-			return nil, explainBlocked(err)
+			return nil, explainBlocked(err, action.Action{})
 		}
 	}
 
@@ -123,7 +124,7 @@ func (a *App) restoreItems(
 		} else {
 			failures = append(failures, err)
 		}
-		if wrote := r.Files > r.Same || r.KeptIn != ""; err == nil || wrote {
+		if wrote := r.Files > r.Same || r.KeptIn != "" || r.NoUndo != ""; err == nil || wrote {
 			all = append(all, r)
 		}
 		if ctx.Err() != nil || errors.Is(err, upstream.ErrUnavailable) {
@@ -182,9 +183,24 @@ func (a *App) restorePath(ctx context.Context, h *history.History, o history.Res
 		failed := []report.FileError{report.NewFileError(o.Path, report.ErrNeverSaved)}
 		return history.Restored{Path: o.Path, Failed: failed, Gaps: history.FailedGaps(failed)}, nil
 	case err != nil:
-		return r, explainBlocked(ExplainNotBackedUp(ctx, h, o.Path, o.At, err))
+		return r, explainBlocked(ExplainNotBackedUp(ctx, h, o.Path, o.At, err), withRoom(ctx, h, o))
 	}
 	return r, nil
+}
+
+// withRoom returns the command that repeats the rewind o with --make-room, or the zero action if o is no rewind.
+func withRoom(ctx context.Context, h *history.History, o history.RestoreOptions) action.Action {
+	if !o.Exact || o.To != "" {
+		return action.Action{}
+	}
+	plan, err := h.Plan(ctx, o)
+	if err != nil {
+		return action.Action{}
+	}
+
+	// An ID also selects the snapshots of other sources that precede it.
+	last := slices.MaxFunc(plan.Parts, func(a, b history.Part) int { return snapshot.OldestFirst(a.Backup, b.Backup) })
+	return action.RewindInRoom.For(config.FolderName(o.Path), last.Backup.ID).With(h.Options()...)
 }
 
 // ListPaths opens the backup history for a restore request and resolves the requested paths. It makes them absolute and
@@ -324,9 +340,34 @@ func (a *App) reportRestored(h *history.History, o history.RestoreOptions, r his
 		a.detail("%d files that were here are now in %s", n, config.FolderName(r.KeptIn))
 	}
 
+	a.reportRewound(r)
+
 	if m := h.Machine; o.To == "" && !r.Time.IsZero() && m.Visit == nil && !isBackedUp(m.Settings, o.Path) {
 		a.tell(ask.Warning, "It is not backed up on this machine.",
 			advice.Do("To change this", action.AddFolder.For(config.FolderName(o.Path))))
+	}
+}
+
+// reportRewound reports what a rewind has done besides restoring its snapshot.
+func (a *App) reportRewound(r history.Restored) {
+	if set := r.Deleted.Saved; set.Count > 0 {
+		a.warn("To make room, coffer deleted %s (%s) instead of keeping them in Replaced. Your backups have them until they expire.",
+			human.Count(set.Count, "file"), human.Size(set.Bytes))
+	}
+	if set := r.Deleted.Unsaved; set.Count > 0 {
+		a.warn("To make room, coffer deleted %s (%s) that no backup has.", human.Count(set.Count, "file"), human.Size(set.Bytes))
+	}
+
+	if r.Later.Files > 0 {
+		var folders []string
+		for _, dir := range r.Later.Folders {
+			folders = append(folders, config.FolderName(dir))
+		}
+		a.detail("Later backups have other versions of %s, which are now in %s", human.Count(r.Later.Files, "file"), human.And(folders))
+		a.detail("Look there for the work that you did since. Open no programs from there.")
+	}
+	if r.ClosedAlert {
+		a.next(advice.Do("The malware may have copied your backup key, so replace it", action.ReplaceKey))
 	}
 }
 

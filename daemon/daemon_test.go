@@ -746,7 +746,7 @@ func TestMissingFolder(t *testing.T) {
 		wantHeadline(t, b, "ok", "Everything is backed up")
 		gone.Store(true)
 		last, err := b.Backup(t.Context(), BackupRequest{}, nil)
-		if err != nil || last[0].Kind != Stopped || !strings.HasSuffix(last[0].Hint.String(), "If the folder was deleted: coffer target remove home") {
+		if err != nil || last[0].Kind != Stopped || !strings.Contains(last[0].Hint.String(), "If the folder was deleted: coffer target remove home") {
 			t.Errorf("backup to a missing folder: %+v, %v", last, err)
 		}
 		b.change("/docs/a")
@@ -828,7 +828,7 @@ func TestMount(t *testing.T) {
 		b.disks.plug()
 		time.Sleep(time.Minute)
 		wantHeadline(t, b, "waiting", `Changes are waiting for "usb", which is not mounted.`)
-		if h := b.Status().Headline; !strings.HasPrefix(h.Hint.String(), "Mount it: ") || !strings.HasSuffix(h.Hint.String(), " /dev/sdb1") {
+		if h := b.Status().Headline; !strings.HasPrefix(h.Hint.String(), "Mount it: ") || !strings.HasSuffix(h.Hint[0].String(), " /dev/sdb1") {
 			t.Errorf("hint %q", h.Hint)
 		}
 		device = ""

@@ -30,6 +30,7 @@ const (
 	awayGraceIfSaved = 30 * 24 * time.Hour // or for this time, if another target is up to date
 	noBackupGrace    = 3 * 24 * time.Hour  // a target may get no backups for this time
 	stuckGrace       = 24 * time.Hour      // a backup may make no progress for this time, as with a huge file
+	growthGrace      = time.Hour           // a problem that grows is announced again after this time
 	busyGrace        = 24 * time.Hour      // the backup of a busy database may have this age
 )
 
@@ -37,9 +38,10 @@ const (
 type problemRecord struct {
 	Problem    problem.Problem `json:"problem"`
 	Since      time.Duration   `json:"since"`
-	NotifiedAt time.Duration   `json:"told,omitzero"`  // when the user was last told
-	Gone       time.Duration   `json:"gone,omitzero"`  // when the problem was first absent
-	Once       bool            `json:"once,omitempty"` // of Problem, whose JSON lacks this field
+	NotifiedAt time.Duration   `json:"told,omitzero"`        // when the user was last told
+	Gone       time.Duration   `json:"gone,omitzero"`        // when the problem was first absent
+	ToldFiles  int             `json:"told_files,omitempty"` // of Problem, when the user was last told
+	Once       bool            `json:"once,omitempty"`       // of Problem, whose JSON lacks this field
 }
 
 // problems returns the list of problems, given the status st. It leaves their Since fields unset.
@@ -496,14 +498,19 @@ func (s *state) updateProblems(
 
 		told := record.NotifiedAt != 0
 		due := p.Urgent || now-record.Since >= max(p.After, after)
+
+		// The user may have taken the first notification for a false alarm.
+		grown := told && p.Files > record.ToldFiles && now-record.NotifiedAt >= growthGrace
 		switch {
 		case p.Severity == problem.Info:
-		case !told && due:
+		case (!told && due) || grown:
 			news[notify.Began] = append(news[notify.Began], p)
 			record.NotifiedAt = now
+			record.ToldFiles = p.Files
 		case told && !p.Once && remind > 0 && now-record.NotifiedAt >= max(p.After, p.Rarely, remind):
 			news[notify.Reminder] = append(news[notify.Reminder], p)
 			record.NotifiedAt = now
+			record.ToldFiles = p.Files
 		}
 		all[p.ID] = record
 	}

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -81,6 +82,22 @@ func TestProblemThatReturns(t *testing.T) {
 		if messages != want {
 			t.Errorf("urgent %t: %d messages, want %d", urgent, messages, want)
 		}
+	}
+}
+
+// An alert that the user has ignored is announced again if it grows, but not after each backup during one attack.
+func TestProblemThatGrows(t *testing.T) {
+	s := new(state)
+	var told []int
+	for i, files := range []int{10, 20, 30, 30, 30, 30, 30, 30, 31} {
+		alert := problem.List{{ID: "alert", Files: files, Timing: problem.Timing{Urgent: true}}}
+		news, _ := s.updateProblems(alert, time.Duration(i+1)*20*time.Minute, config.Notify{})
+		for _, p := range news[notify.Began] {
+			told = append(told, p.Files)
+		}
+	}
+	if want := []int{10, 30, 31}; !slices.Equal(told, want) {
+		t.Errorf("the user was told of %v files, want %v", told, want)
 	}
 }
 

@@ -410,18 +410,18 @@ func mountCommand(device string) string {
 // hint explains how to bring back a target whose disk is not mounted or whose folder is missing.
 func (t *TargetStatus) hint() advice.Hint {
 	if t.Mount != "" {
-		return advice.Do("Mount it", action.Shell(t.Mount))
+		return advice.Do("Mount it", action.Shell(t.Mount)).Say(report.StayUnplugged)
 	}
 	if t.missing() {
 		return machine.MissingFolderHint(t.Name, t.Address)
 	}
 	if t.Locked {
-		return advice.Say("Unlock the encrypted disk, or plug it in: the backup starts automatically.")
+		return advice.Say("Unlock the encrypted disk, or plug it in: the backup starts automatically.").Say(report.StayUnplugged)
 	}
 	return plugIn
 }
 
-var plugIn = advice.Say("Plug it in: the backup starts automatically.")
+var plugIn = advice.Say("Plug it in: the backup starts automatically.").Say(report.StayUnplugged)
 
 // Room describes the target's free or used space, or returns "" if neither is known.
 func (t TargetStatus) Room() string {

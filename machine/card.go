@@ -9,6 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/problem"
@@ -83,7 +84,7 @@ func (m *Machine) OldCards(card client.Card) problem.List {
 	var f problem.List
 	for _, t := range m.Targets() {
 		if sum := t.State().Card; sum != 0 && sum != cardSum(card) && !m.Settings.Vault.CardApart {
-			f.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)),
+			f.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)).Say(report.StayUnplugged),
 				"%q still has the old card", t.Name)
 		}
 	}

@@ -42,6 +42,17 @@ func (m *Machine) MissingDisks(f config.Folder) (paths []string) {
 	return paths
 }
 
+// Disks returns the mount points at which the backups of this machine have seen a disk, whether or not it is mounted now.
+func (m *Machine) Disks() (paths []string) {
+	for _, f := range m.Settings.Folders {
+		for _, name := range m.record(f).OwnDisks() {
+			paths = append(paths, filepath.Join(f.Path, name))
+		}
+	}
+	slices.Sort(paths)
+	return slices.Compact(paths)
+}
+
 // ExpectsDisk reports whether the backups of f wait for a disk at path.
 func (m *Machine) ExpectsDisk(f config.Folder, path string) bool {
 	name, inside := nameIn(f, path)

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -35,7 +36,8 @@ func (m *Machine) HeirsDisks() (all []*Target, err error) {
 			continue
 		}
 		if !t.Answers() || !disk.Exists(t.Dir()) {
-			away = errhint.With(fmt.Errorf("%q is not plugged in", t.Name), "Plug in the disk and try again.")
+			away = errhint.Advise(fmt.Errorf("%q is not plugged in", t.Name),
+				advice.Say("Plug in the disk and try again.").Say(report.StayUnplugged))
 		} else if why := disk.Unportable(t.Dir()); why == "" {
 			all = append(all, t)
 		} else {

@@ -362,7 +362,7 @@ var FullHint = advice.Do("See what you can delete", action.MakeRoom).Do("Or use 
 // is not connected.
 func MissingFolderHint(target, path string) advice.Hint {
 	return advice.Do("Connect the disk or share of "+path+". If the folder was deleted",
-		action.RemoveTarget.For(target))
+		action.RemoveTarget.For(target)).Say(report.StayUnplugged)
 }
 
 // Unplugged reports whether the target is a disk that is not mounted.
@@ -380,8 +380,8 @@ func (t *Target) Away() error {
 	if t.Disk == "" || !disk.AnyLocked() {
 		return disk.ErrNotMounted
 	}
-	return errhint.With(errhint.Reword(disk.ErrNotMounted, "the disk is "+disk.Absence(true)),
-		"Unlock the encrypted disk or plug it in, then try again.")
+	return errhint.Advise(errhint.Reword(disk.ErrNotMounted, "the disk is "+disk.Absence(true)),
+		advice.Say("Unlock the encrypted disk or plug it in, then try again.").Say(report.StayUnplugged))
 }
 
 // Explain adds a hint for the user to an error of the target. If its disk or folder is missing, the result is

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/advice"
 	"coffer/internal/calendar"
@@ -192,7 +193,7 @@ func offlineError(h *history.Listing) *pageError {
 
 	do := "It is not responding. This page will update automatically."
 	if h.Target.Disk != "" {
-		do = "Plug it in; this page will update automatically."
+		do = "Plug it in; this page will update automatically. " + report.StayUnplugged
 	} else if h.Target.Kind() == "folder" {
 		do = "Connect the disk or share of " + h.Target.Address() + "; this page will update automatically."
 	}

@@ -202,7 +202,7 @@ func explain(err error) *pageError {
 		return &pageError{
 			status: http.StatusServiceUnavailable,
 			Text:   "This version is on a disk that is not plugged in.",
-			Hint:   advice.Say("Plug it in; this page will update automatically."),
+			Hint:   advice.Say("Plug it in; this page will update automatically.").Say(report.StayUnplugged),
 		}
 	case errors.As(err, new(app.UsageError)):
 		return &pageError{http.StatusBadRequest, human.Sentence(err.Error()), errhint.Of(err)}

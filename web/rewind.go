@@ -177,7 +177,8 @@ func (v *rewindView) choose(ctx context.Context, h *history.History, points []hi
 func openAt(ctx context.Context, m *machine.Machine, b choose.Backup) (*history.History, error) {
 	if b.Offline != "" {
 		text := fmt.Sprintf("This backup is on %q, which is not connected.", b.Offline)
-		return nil, &pageError{http.StatusServiceUnavailable, text, advice.Say("Connect it, or choose another time.")}
+		return nil, &pageError{http.StatusServiceUnavailable, text,
+			advice.Say("Connect it, or choose another time.").Say(report.StayUnplugged)}
 	}
 
 	h, err := history.Open(ctx, m, history.From{Until: b.ID})
@@ -190,6 +191,23 @@ func openAt(ctx context.Context, m *machine.Machine, b choose.Backup) (*history.
 // Suggests reports whether the chosen backup is the last one before an incident of the given kind.
 func (v *rewindView) Suggests(kind report.GapKind) bool {
 	return v.Incident != nil && v.Incident.Kind == kind
+}
+
+// WayThrough returns the mode of a rewind that gets past the preview's lack of space, or "" if there is none or space
+// is not short.
+func (v *rewindView) WayThrough() string {
+	all := func(helps func(history.Shortage) bool) bool {
+		return !slices.ContainsFunc(v.Preview.Shortages, func(s history.Shortage) bool { return !helps(s) })
+	}
+	switch {
+	case len(v.Preview.Shortages) == 0:
+		return ""
+	case all(history.Shortage.MakeRoomHelps):
+		return "room"
+	case all(history.Shortage.DiscardHelps):
+		return "discard"
+	}
+	return ""
 }
 
 // fileList is a summary line in the rewind preview, which expands to list the first files.

@@ -22,6 +22,7 @@ import (
 	"coffer/machine/history"
 	"coffer/test/need"
 	"coffer/test/testfiles"
+	"coffer/test/testmount"
 	"coffer/test/testuser"
 )
 
@@ -193,6 +194,34 @@ func TestRewindAfterAttack(t *testing.T) {
 	u.sees("Undone", `!name="run"`)
 	testfiles.Same(t, u.files(), attacked)
 	u.posts("/rewind/undo", undo, http.StatusConflict)
+}
+
+// The disk cannot hold both the encrypted files and the restored ones.
+func TestRewindMakesRoom(t *testing.T) {
+	need.Slow(t)
+	need.Mounts(t)
+	for mode, saved := range map[string]bool{"room": true, "discard": false} {
+		u := newRewindUser(t)
+		disk := u.home("Disk")
+		testfiles.Must(t, os.Mkdir(disk, 0o700))
+		testfiles.Must(t, testmount.Mount("tmpfs", disk, "tmpfs", 0, "size=2m"))
+		t.Cleanup(func() { testfiles.Must(t, testmount.Unmount(disk, testmount.Detach)) })
+		writeMany(t, disk, "%d.txt", 20, strings.Repeat("long ", 700))
+		u.backUp(time.Now().Add(-time.Hour))
+		good := testfiles.Describe(t, disk)
+		h, err := history.Open(t.Context(), u.machine.Load(), history.From{})
+		testfiles.Must(t, err)
+
+		encryptAll(t, disk, "*.txt")
+		if saved {
+			u.backUp(time.Now())
+		}
+		u.opens(rewindLink("~", h.Present(time.Time{})[0].ID))
+		u.sees("has only", `!value="exact"`)
+		u.rewinds(u.form(mode))
+		u.sees("Home is back as it was", "To make room", "!Nothing was deleted", `!name="run"`)
+		testfiles.Same(t, testfiles.Describe(t, disk, "/Replaced"), good)
+	}
 }
 
 func TestRewindAfterDeletion(t *testing.T) {

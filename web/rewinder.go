@@ -59,7 +59,7 @@ func (run *rewindRun) Summary() string {
 		return "Undone, except for " + human.Count(len(run.Stayed), "file")
 	case run.Undone:
 		return fmt.Sprintf("Undone: %s is as it was before", folder)
-	case run.Failure != nil && run.undoID == "":
+	case run.Failure != nil && run.undoID == "" && run.Result.NoUndo == "":
 		return "Nothing was changed"
 	case run.Failure != nil:
 		return "Stopped before all files were back"
@@ -151,7 +151,8 @@ func (rw *rewinder) wait() {
 
 // startRewind starts a background restore. The form fields "path" and "backup" select the folder and the snapshot.
 // The "mode" field is "missing" to restore only missing files, "exact" to make the folder match the snapshot, or
-// "force" for an exact restore that ignores obstacles such as open files.
+// "force" for an exact restore that ignores obstacles such as open files. "room" and "discard" are exact restores that
+// delete set-aside files if space is short.
 func (w *Web) startRewind(r *http.Request) error {
 	folder, source, err := w.rewindFolder(r)
 	if err != nil {
@@ -160,11 +161,14 @@ func (w *Web) startRewind(r *http.Request) error {
 
 	mode := r.FormValue("mode")
 	o := history.RestoreOptions{
-		Path:    folder.absolute(),
-		Missing: mode == "missing",
-		Exact:   mode == "exact" || mode == "force",
-		Force:   mode == "force",
+		Path:     folder.absolute(),
+		Missing:  mode == "missing",
+		Exact:    slices.Contains([]string{"exact", "force", "room", "discard"}, mode),
+		Force:    mode == "force",
+		MakeRoom: mode == "room",
+		Discard:  mode == "discard",
 	}
+	o.Force = o.Force || ((o.MakeRoom || o.Discard) && r.FormValue("anyway") != "")
 	if r.FormValue("path") == "" || (!o.Missing && !o.Exact) {
 		return &pageError{http.StatusBadRequest, "The request is missing a folder or a mode.", nil}
 	}
@@ -243,7 +247,8 @@ func explainBlocked(blocked *history.BlockedError) *pageError {
 type rewoundView struct {
 	*rewindRun
 	Undoable bool
-	Kept     string // the folder with the files that were replaced
+	Kept     string   // the folder with the files that were replaced
+	Later    []string // the folders with later work
 }
 
 // Status describes the progress of a running restore.
@@ -272,6 +277,9 @@ func (w *Web) rewound(rw http.ResponseWriter, r *http.Request) error {
 	v := rewoundView{rewindRun: run, Undoable: run.undoable(w.config.Machine())}
 	if run.Result.KeptIn != "" {
 		v.Kept = config.FolderName(run.Result.KeptIn)
+	}
+	for _, dir := range run.Result.Later.Folders {
+		v.Later = append(v.Later, config.FolderName(dir))
 	}
 	w.render(rw, r, http.StatusOK, page{Name: "rewound", Title: run.Summary(), Live: run.Running, Body: v})
 	return nil

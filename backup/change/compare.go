@@ -97,6 +97,7 @@ type file struct {
 	size    int64
 	content uint64
 	noise   bool
+	emptied bool // it still has its name, so no rule has excluded it
 }
 
 // managedNames are the directories, besides hidden ones, in which programs create and delete many files.
@@ -245,6 +246,18 @@ func asFile(e *tree.Entry) *tree.Entry {
 
 // compareFiles records the difference between two states of a file in dir. Either may be nil.
 func (c *comparison) compareFiles(dir *directory, old, fresh *tree.Entry) {
+	// A file that was cut to zero bytes is as good as deleted, and one that gets its content back as good as added.
+	switch {
+	case isEmpty(fresh) && old != nil && old.Size > 0:
+		dir.counts.Emptied++
+		gone := c.describe(old)
+		gone.emptied = true
+		dir.gone = append(dir.gone, gone)
+		return
+	case isEmpty(old) && fresh != nil && fresh.Size > 0:
+		old = nil
+	}
+
 	if fresh == nil {
 		if old != nil {
 			dir.gone = append(dir.gone, c.describe(old))
@@ -268,6 +281,8 @@ func (c *comparison) compareFiles(dir *directory, old, fresh *tree.Entry) {
 		c.arrived[after.content] = true
 	}
 }
+
+func isEmpty(e *tree.Entry) bool { return e != nil && e.Type == tree.File && e.Size == 0 }
 
 // describe returns the name, size and content fingerprint of a file, and whether it looks encrypted. Chunk IDs differ
 // between keys, so the fingerprint uses the mtime instead if the snapshots have different keys.
@@ -332,7 +347,7 @@ func (c *comparison) countGone(d *directory) {
 	files := 0
 	for _, f := range d.gone {
 		name := tree.Join(d.path, f.name)
-		leftOut := c.LeftOut != nil && !c.onlySigns && c.LeftOut(name, f.size)
+		leftOut := c.LeftOut != nil && !c.onlySigns && !f.emptied && c.LeftOut(name, f.size)
 		if !d.unread && !leftOut && !c.fresh.skipped(name) {
 			files++
 		}

@@ -51,6 +51,16 @@ func (r Record) MissingDisks() (names []string) {
 	return slices.Compact(names)
 }
 
+// OwnDisks returns the source's mount points, except those at which only a predecessor has had a disk.
+func (r Record) OwnDisks() (names []string) {
+	for _, d := range r.Disks {
+		if !d.Inherited {
+			names = append(names, string(d.Path))
+		}
+	}
+	return names
+}
+
 // Mounts returns the source's mount points. Only a snapshot that is later than the returned order can know of others.
 func (w *Watch) Mounts(ctx context.Context) (names []string, changed time.Time) {
 	if w == nil {

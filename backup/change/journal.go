@@ -117,7 +117,8 @@ func (a Alert) Notice() report.Gap {
 	return report.Gap{
 		Kind: report.Ransomware,
 		Text: a.String(),
-		Hint: advice.Do("Clean or replace this machine, then rewind", action.RestoreExact.For(a.Source, a.Before.ID)).
+		Hint: advice.Say("Eject and unplug your backup disk now, if one is connected.").
+			Do("Clean or replace this machine, then connect the disk and rewind", action.RestoreExact.For(a.Source, a.Before.ID)).
 			Do("If you encrypted them yourself, or already have them back", action.DismissAlert),
 	}
 }

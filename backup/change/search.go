@@ -88,14 +88,20 @@ func Deleted(ctx context.Context, earlier []Tree, now Tree, o Options) (Finding,
 }
 
 // beforeDeletions picks the snapshots most likely to still contain deleted files, and returns their indexes in
-// ascending order. It picks up to three: the snapshot before the biggest drop in the folder's entry count, the
-// snapshot with the most entries, and the latest snapshot.
+// ascending order. It picks up to four: the snapshot before the biggest drop in the folder's entry count, the one
+// before the biggest drop in its size, which is all that emptied files cause, the snapshot with the most entries, and
+// the latest snapshot.
 func (s *search) beforeDeletions(earlier []Tree) []int {
 	largest, beforeFall := -1, -1
 	var most, deepest uint64
+	var sizes shrinkage
 	for i, t := range earlier {
-		switch dir := s.folder(t, s.options.Folder); {
-		case dir == nil:
+		dir := s.folder(t, s.options.Folder)
+		if dir == nil {
+			continue
+		}
+		sizes.add(i, dir.Size)
+		switch {
 		case dir.Count >= most:
 			largest = i
 			most = dir.Count
@@ -111,7 +117,27 @@ func (s *search) beforeDeletions(earlier []Tree) []int {
 	if beforeFall < 0 {
 		beforeFall = largest
 	}
-	return slices.Compact([]int{beforeFall, largest, len(earlier) - 1})
+	picked := []int{beforeFall, largest, len(earlier) - 1}
+	if sizes.deepest > 0 {
+		picked = append(picked, sizes.before)
+	}
+	slices.Sort(picked)
+	return slices.Compact(picked)
+}
+
+// shrinkage finds the biggest drop in a series of sizes, and the index of the last peak before it.
+type shrinkage struct {
+	most, deepest int64
+	peak, before  int
+}
+
+func (s *shrinkage) add(index int, size int64) {
+	switch {
+	case size >= s.most:
+		s.most, s.peak = size, index
+	case s.most-size >= s.deepest:
+		s.deepest, s.before = s.most-size, s.peak
+	}
 }
 
 // Encrypted checks whether ransomware appears to have encrypted files in the current snapshot, by comparing it with

@@ -36,6 +36,9 @@ type Counts struct {
 	Moved     int
 	Encrypted int // turned into random bytes, or replaced by a file with the same name plus a common suffix
 
+	// Emptied counts the files that were cut to zero bytes. They are also counted as if they had disappeared.
+	Emptied int
+
 	// Total estimates the files of the older snapshot. It includes some directories, which are not worth reading.
 	Total int
 
@@ -79,6 +82,7 @@ func (c *Counts) add(more Counts) {
 	c.Changed += more.Changed
 	c.Deleted += more.Deleted
 	c.Moved += more.Moved
+	c.Emptied += more.Emptied
 	c.Encrypted += more.Encrypted
 	c.Folder = commonFolder(c.Folder, more.Folder)
 }

@@ -280,8 +280,8 @@ type Result struct {
 }
 
 // Record writes the findings of [Watch.Observe] to the journal, and returns the warnings for the user. Pass the
-// snapshot that the backup published, or the previous snapshot if nothing had changed. An incomplete snapshot can
-// raise a ransomware alert but records no deletions, because it may lack files that still exist.
+// snapshot that the backup published, or the previous snapshot if nothing had changed. A checkpoint can raise a
+// ransomware alert but records no deletions, because it may lack files that still exist.
 func (w *Watch) Record(ctx context.Context, o *Observation, saved *snapshot.Snapshot) (result Result) {
 	if o.now.Snapshot == nil {
 		return result
@@ -349,7 +349,7 @@ func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []repo
 	if r.Alert != nil {
 		notices = append(notices, r.Alert.Notice())
 	}
-	if saved.Incomplete || o.overtaken {
+	if saved.Temporary() || o.overtaken {
 		return notices
 	}
 
@@ -368,10 +368,15 @@ func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []repo
 
 	// Deletions that are part of an attack are undone by the rewind. Later ones are reported even if the alert is ignored.
 	partOfAttack := r.Alert != nil && o.step.Encrypted > 0
-	if o.step.Deleted > 0 && !partOfAttack {
+	if o.Previous != nil && !partOfAttack {
 		if event, isNew := o.addDecline(r); isNew {
 			notices = append(notices, event.Notice())
 		}
+	}
+
+	// A snapshot that lacks files for want of space is no state to go back to.
+	if saved.Incomplete {
+		return notices
 	}
 	if o.Previous == nil || r.Previous == nil || !o.previous.Order().After(saved.Order()) {
 		r.Previous = &mark{Ref: refOf(saved), History: o.now.History, Key: o.now.key, Root: tree.One(&saved.Root)}
@@ -384,8 +389,16 @@ func (o *Observation) apply(r *Record, saved *snapshot.Snapshot) (notices []repo
 // event, which addDecline returns. isNew reports whether the user should be notified, because the event has just
 // become large enough or has spread to a parent folder.
 func (o *Observation) addDecline(r *Record) (event Deletion, isNew bool) {
+	// On a full target, each backup is compared with the same complete one, and so finds the earlier deletions again.
+	if i := slices.IndexFunc(r.Declines, func(d decline) bool { return d.Before.ID == o.Previous.ID }); i >= 0 {
+		return o.recount(&r.Declines[i], r.Source)
+	}
+	if o.step.Deleted == 0 {
+		return Deletion{}, false
+	}
+
 	i := slices.IndexFunc(r.Declines, o.continues)
-	if i < 0 {
+	if i < 0 || o.now.Incomplete {
 		d := decline{Time: o.now.Time, Before: refOf(o.Previous), Entries: o.Previous.Root.Count, Summary: o.step}
 		r.Declines = append(r.Declines, d)
 		return d.event(r.Source), o.step.ManyDeleted()
@@ -400,6 +413,25 @@ func (o *Observation) addDecline(r *Record) (event Deletion, isNew bool) {
 	return event, d.Summary.ManyDeleted() && !told
 }
 
+// recount replaces the counts of d with those of this backup, which was compared with the same snapshot. Its results are
+// those of [Observation.addDecline].
+func (o *Observation) recount(d *decline, source string) (event Deletion, isNew bool) {
+	wasOpen := d.Summary.ManyDeleted() && !d.Back
+	if d.Summary.ManyDeleted() && !o.step.ManyDeleted() {
+		d.Back = true
+		return Deletion{}, false
+	}
+
+	before := d.event(source)
+	if !wasOpen && o.step.ManyDeleted() {
+		d.Time = o.now.Time
+	}
+	d.Summary = o.step
+	d.Back = false
+	event = d.event(source)
+	return event, o.step.ManyDeleted() && (!wasOpen || before.Path != event.Path)
+}
+
 // continues reports whether this backup's deletions should be added to d, a running total of recent deletions. It
 // returns false if:
 //   - d started more than deletionSpan ago, or its files are back;
@@ -407,7 +439,8 @@ func (o *Observation) addDecline(r *Record) (event Deletion, isNew bool) {
 //     files; or
 //   - either deletion is large and the two are in unrelated folders.
 func (o *Observation) continues(d decline) bool {
-	if o.now.Time.Sub(d.Time) > deletionSpan || d.Back || o.Previous.Root.Count >= d.Entries {
+	grownBack := o.Previous.Root.Count >= d.Entries+uint64(d.Summary.Emptied)
+	if o.now.Time.Sub(d.Time) > deletionSpan || d.Back || grownBack {
 		return false
 	}
 	if !d.Summary.ManyDeleted() && !o.step.ManyDeleted() {

@@ -81,6 +81,12 @@ func TestScenes(t *testing.T) {
 		{name: "delete an album in steps", events: []string{"60 in ~/files/Photos/2024"}, steps: 10, step: func(m *machine, n int) {
 			each(album, 6*n, 6*n+6, m.remove)
 		}},
+		{name: "empty an album", events: []string{"60 in ~/files/Photos/2024"}, step: all(album, func(m *machine, name string) {
+			m.write(name, "")
+		})},
+		{name: "empty an album in steps", events: []string{"60 in ~/files/Photos/2024"}, steps: 3, step: func(m *machine, n int) {
+			each(album, 20*n, 20*n+20, func(name string) { m.write(name, "") })
+		}},
 		{name: "delete two folders", events: []string{"60 in ~/files/Documents", "60 in ~/files/Photos/2024"}, steps: 2,
 			step: func(m *machine, n int) { m.remove([]string{"files/Documents", "files/Photos/2024"}[n]) }},
 		{name: "compress letters", events: []string{"60 in ~/files/Documents"}, step: all(letters, func(m *machine, name string) {
@@ -381,4 +387,34 @@ func TestComparisonNeedsNoRequest(t *testing.T) {
 	if got := other.backend.reads.Load() - before; got != 0 || m.record().Alert == nil {
 		t.Errorf("%d requests to another target, and the alert is %+v", got, m.record().Alert)
 	}
+}
+
+// Every backup to a full target omits a file, so none of them is complete.
+func TestDeletionOnFullTarget(t *testing.T) {
+	m, complete := furnished(t)
+	m.write("files/video", m.noise(1<<20))
+	m.edit = func(o *backup.BackupOptions) { o.Limited, o.Room = true, 1<<20 }
+	notices := 0
+	backUp := func() {
+		_, r, err := m.try(m.repos[0])
+		if !errors.Is(err, backup.ErrOmitted) {
+			t.Fatal(err)
+		}
+		notices += len(r.Notices)
+	}
+
+	backUp()
+	for n := range 2 {
+		each(album, 30*n, 30*n+30, m.remove)
+		backUp()
+	}
+	m.create("files/new")
+	backUp()
+	if events := m.hasEvents("60 in ~/files/Photos/2024"); notices != 1 || events[0].Before.ID != complete.ID {
+		t.Errorf("%d notices of %+v", notices, events)
+	}
+
+	m.edit = nil
+	m.backUp()
+	m.hasEvents("60 in ~/files/Photos/2024")
 }

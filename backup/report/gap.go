@@ -7,6 +7,10 @@ import (
 	"coffer/internal/advice"
 )
 
+// StayUnplugged accompanies every request for a backup disk. An offline disk is safe from an attack that no backup has
+// seen yet, and only the user can tell whether one is under way.
+const StayUnplugged = "If your files will not open, that may be ransomware: leave the disk unplugged until this computer is clean."
+
 // Gap is a known reason why a result may be missing files or contain outdated ones. A result with a gap is reported
 // as incomplete.
 type Gap struct {

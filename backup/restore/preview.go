@@ -20,7 +20,7 @@ type DiffKind int
 
 // The kinds of a [Difference].
 const (
-	Absent     DiffKind = iota // only the snapshot has the file, so a restore creates it
+	Absent     DiffKind = iota // only the snapshot has the file or any of its content, so a restore creates it
 	Modified                   // the content or type differs, so a restore replaces the file
 	Extra                      // only the destination has the file, so [Options.Exact] moves it to Replaced
 	Incomplete                 // an interrupted restore has created the directory, and the next one sets its attributes
@@ -250,6 +250,9 @@ func (p previewer) compare(d place, e *tree.Entry, name string, siblings []tree.
 	case err != nil:
 		p.log.Failed(diff.Path, err)
 	case p.isOwn(&old):
+	case d.wasEmptied(e, &old):
+		diff.Kind = Absent
+		p.visit(diff)
 	case !p.isUnchanged(d, *e, &old):
 		diff.OldSize = old.Size
 		p.visit(diff)
@@ -277,6 +280,17 @@ func (d place) stat(name string) (e tree.Entry, err error) {
 	}
 	err = d.Stat(name, &e)
 	return e, err
+}
+
+// wasEmptied reports whether the existing file old in d is the saved file e, cut to zero bytes. That excludes the files
+// that Git and SQLite leave empty in normal use.
+func (d place) wasEmptied(e, old *tree.Entry) bool {
+	if e.Type != tree.File || e.Size == 0 || old.Type != tree.File || old.Size > 0 {
+		return false
+	}
+	_, isLog := osfs.DatabaseOf(old.Name)
+	hasLog := slices.ContainsFunc(osfs.Logs, func(suffix string) bool { return d.statRegular(old.Name+suffix).Size > 0 })
+	return d.conflict.Kind == "" && !isLog && !hasLog
 }
 
 // isUnchanged reports whether an existing file in d has the same type and content as the snapshot entry e.

@@ -83,6 +83,10 @@ type Options struct {
 	// write.
 	Resume bool
 
+	// Inert restores files without extended attributes, and so that nobody can execute them and only their owner can read
+	// them. It applies to the files in directories, not to a file that Paths names.
+	Inert bool
+
 	// Merge lets existing directories keep their attributes.
 	Merge bool
 
@@ -487,6 +491,10 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 	// A database is planned together with its logs, so collect them first.
 	logs := make(logs)
 	for i := range entries {
+		if r.options.Inert && entries[i].Type == tree.File {
+			entries[i].Mode &= 0o600
+			entries[i].Xattrs = nil
+		}
 		logs.add(&entries[i])
 	}
 

@@ -1,9 +1,13 @@
 package snapshot
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"hash/maphash"
+	"io"
 	"path/filepath"
+	"slices"
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/internal/store"
@@ -72,4 +76,54 @@ func (w *FileWalk) node(ctx context.Context, st *store.Store, at nodeAt, visit f
 		lost = cmp.Or(lost, err)
 	}
 	return lost
+}
+
+var contentSeed = maphash.MakeSeed()
+
+// ContentOf returns a fingerprint of a file's content, which is comparable within one process and backup key.
+func ContentOf(e *tree.Entry) uint64 {
+	var h maphash.Hash
+	h.SetSeed(contentSeed)
+	maphash.WriteComparable(&h, e.Size)
+	for i := range e.Content {
+		h.Write(e.Content[i][:])
+	}
+	for _, hole := range e.Holes {
+		maphash.WriteComparable(&h, hole)
+	}
+	return h.Sum64()
+}
+
+// Has reports whether the index lists all the data of the file e. The caller must have refreshed the index.
+func (r *Browser) Has(ctx context.Context, e *tree.Entry) bool {
+	ids, err := r.chunkStore.FileIDs(ctx, e)
+	return err == nil && r.chunkStore.HasAll(ids)
+}
+
+// Matches reports whether the first e.Size bytes of f are the content of the file e. It compares hashes, and so fetches
+// none of the file's data from the target. After an error, the result is false.
+func (r *Browser) Matches(ctx context.Context, e *tree.Entry, f io.ReaderAt) bool {
+	spans, err := r.chunkStore.Spans(ctx, e)
+	if err != nil {
+		return false
+	}
+
+	var buf []byte
+	for _, s := range spans {
+		step := s.Len
+		if s.Hole {
+			step = min(step, 1<<20)
+		}
+		buf = slices.Grow(buf[:0], int(step))
+		for at, end := s.Off, s.Off+s.Len; at < end; at += step {
+			data := buf[:min(step, end-at)]
+			if n, _ := f.ReadAt(data, at); n < len(data) || ctx.Err() != nil {
+				return false
+			}
+			if (s.Hole && bytes.Count(data, []byte{0}) < len(data)) || (!s.Hole && r.chunkStore.Sum(data) != s.ID) {
+				return false
+			}
+		}
+	}
+	return true
 }

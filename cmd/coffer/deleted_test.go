@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -162,4 +163,27 @@ func TestSkippedFilesWereNotDeleted(t *testing.T) {
 	p.run(exitOK, "skip", "--folder", p.path("files"), "*.jpg")
 	p.run(exitOK, "backup")
 	p.run(exitOK, "restore", p.path(album))
+}
+
+// A sync client cuts files to zero bytes, and the backups go on.
+func TestEmptiedFilesComeBack(t *testing.T) {
+	need.Slow(t)
+	p := withAlbum(t)
+	p.run(exitOK, "backup")
+	for i := range 20 {
+		p.write(fmt.Sprint("files/letter ", i), "")
+	}
+	warning := p.run(exitOK, "backup")
+	p.write("files/new", "written later")
+	p.run(exitOK, "backup")
+
+	next, recovered := p.successor(exitIncomplete)
+	for who, advice := range map[*person]string{p: warning, next: recovered} {
+		who.pastesHint(advice)
+		who.hasFile("files/letter 7", "letter 7")
+		who.hasFile("files/new", "written later")
+		if aside, _ := filepath.Glob(who.path("files/Replaced/*/letter *")); len(aside) != 20 {
+			t.Errorf("the empty files that were set aside are %q", aside)
+		}
+	}
 }

@@ -18,6 +18,7 @@ import (
 
 	"coffer/app"
 	"coffer/backup"
+	"coffer/backup/report"
 	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/machine/history"
@@ -80,10 +81,10 @@ func TestDiskAndPaperKey(t *testing.T) {
 	other.sees("~/Recipes/cake.md 1 version, last today …", "find", "CAKE")
 
 	disk.Unplug()
-	if got := other.run(exitTemporary, "backup"); got != "✗ ~ is not backed up to \"Backup\": the disk is not plugged in.\n  Plug the disk in and try again.\n" {
+	if got := other.run(exitTemporary, "backup"); got != "✗ ~ is not backed up to \"Backup\": the disk is not plugged in.\n  Plug the disk in and try again.\n  "+report.StayUnplugged+"\n" {
 		t.Errorf("backup without the disk: %s", got)
 	}
-	const away = "✗ The backups are on \"Backup\", not plugged in.\n  Plug the disk in and try again.\n"
+	const away = "✗ The backups are on \"Backup\", not plugged in.\n  Plug the disk in and try again.\n  " + report.StayUnplugged + "\n"
 	other.sees("These files are on \"Backup\", not plugged in.\n~/Recipes/cake.md 1 version, last today …", "find", "cake")
 	for _, args := range [][]string{{"history"}, {"restore", other.path("Recipes/cake.md")}} {
 		if got := other.run(exitTemporary, args...); got != away {
@@ -606,7 +607,7 @@ func TestDeletedTarget(t *testing.T) {
 	if err := os.RemoveAll(p.path("target")); err != nil {
 		t.Fatal(err)
 	}
-	want := "✗ target: " + p.path("target") + " is not there.\n  Connect the disk or share of " + p.path("target") + ". If the folder was deleted: coffer target remove target\n"
+	want := "✗ target: " + p.path("target") + " is not there.\n  Connect the disk or share of " + p.path("target") + ". If the folder was deleted: coffer target remove target\n  " + report.StayUnplugged + "\n"
 	if got := p.run(exitTemporary, "backup"); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}

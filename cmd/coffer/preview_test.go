@@ -274,6 +274,43 @@ func TestRestoreExactRefusesFullDisk(t *testing.T) {
 	p.hasFile("files/disk/b", good)
 }
 
+// Renamed files fill two thirds of the disk. The refusal suggests a rewind that deletes only what the backup holds.
+func TestRewindMakesRoom(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Alone(t) {
+		return
+	}
+	p := withFiles(t)
+	p.check(os.Mkdir(p.path("files/disk"), 0o700))
+	p.check(testmount.Mount("tmpfs", p.path("files/disk"), "tmpfs", 0, "size=3m"))
+	defer func() { p.check(testmount.Unmount(p.path("files/disk"), testmount.Detach)) }()
+
+	const size = 200 << 10
+	good := make(map[string]string)
+	for i := range 9 {
+		good[fmt.Sprint("disk/", i)] = strings.Repeat(fmt.Sprint(i), size)
+	}
+	id := p.snapshotOf(good)
+	for i := range 9 {
+		p.check(os.Remove(p.path("files/disk", fmt.Sprint(i))))
+		p.write(fmt.Sprint("files/disk/", i, ".locked"), string(noiseOf(uint64(i), size)))
+	}
+	rewind := []string{"restore", p.path("files"), "--at", id, "--exact"}
+	p.hasGap("--discard", exitFailed, append(rewind, "--make-room")...)
+
+	p.write("files/disk/saved", "new work")
+	p.run(exitOK, "backup")
+	p.write("files/disk/unsaved", string(noiseOf(9, size)))
+	p.pastesHint(p.hasGap("--make-room", exitFailed, rewind...))
+	for name, text := range good {
+		p.hasFile("files/"+name, text)
+	}
+	if kept, _ := filepath.Glob(p.path("files/disk/Replaced/*/*saved")); len(kept) != 2 {
+		t.Errorf("of the new files, Replaced has %q", kept)
+	}
+	p.run(exitFailed, "restore", "--undo")
+}
+
 // Suggested commands name a snapshot by its ID, so that they cannot fall back to an earlier one.
 func TestRestoreFromExpiredSnapshot(t *testing.T) {
 	p := withFiles(t)

@@ -165,7 +165,7 @@ func (p *person) contents() map[string]string {
 	files := make(map[string]string)
 	top := os.DirFS(p.path("files"))
 	p.check(fs.WalkDir(top, ".", func(name string, e fs.DirEntry, err error) error {
-		if name == "Replaced" {
+		if name == "Replaced" || strings.HasPrefix(name, "Later work ") {
 			return fs.SkipDir
 		}
 		if err != nil || e.IsDir() {

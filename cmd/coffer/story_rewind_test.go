@@ -175,7 +175,7 @@ func (w *world) judgeAlert() {
 // judgeNoAlert requires that an answered alert is closed, and that the next backup does not reopen it.
 func (w *world) judgeNoAlert() {
 	w.backup()
-	if r := w.coffer("status"); strings.Contains(r.stdout, "ransomware") {
+	if r := w.coffer("status"); strings.Contains(r.stdout, "look encrypted") {
 		w.complain("an answered alert stays open", "%s", r)
 	}
 }
@@ -295,12 +295,12 @@ func (w *world) restoreMissing(n int) {
 	}
 }
 
-// judgeSameFiles requires that two states of a folder are equal, apart from the files in Replaced.
+// judgeSameFiles requires that two states of a folder are equal, apart from Replaced and the later work.
 func (w *world) judgeSameFiles(who string, got, want fileSet) {
 	all := maps.Clone(got)
 	maps.Copy(all, want)
 	for _, path := range slices.Sorted(maps.Keys(all)) {
-		if got[path] != want[path] && !strings.Contains(path, "/Replaced/") {
+		if got[path] != want[path] && !strings.Contains(path, "/Replaced/") && !strings.Contains(path, "/Later work ") {
 			w.complain("after "+who+", a file differs", "%s is %.20q, not %.20q", path, got[path], want[path])
 		}
 	}

@@ -167,3 +167,38 @@ func TestOldKeyKeepsLastCopy(t *testing.T) {
 	p.pastesHint(p.hasGap(cardWarning, exitIncomplete, "restore", "~/files", "--to", p.path("out")))
 	p.hasFile("out/files/card/video", "holiday")
 }
+
+// Ransomware has also encrypted a disk inside the folder, which the user unplugs before the rewind.
+func TestRewindLeavesOutUnpluggedDisk(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Alone(t) {
+		return
+	}
+	p := withPhotos(t)
+	p.Sh("mkdir disk files/card")
+	p.check(testmount.Mount("tmpfs", p.path("disk"), "tmpfs", 0, ""))
+	plugIn := func() { p.Sh("mount --bind disk files/card") }
+	plugIn()
+	p.write("files/card/video", "the original")
+	p.run(exitOK, "backup")
+	p.encryptsAlbum()
+	p.write("files/card/video", string(noiseOf(99, 300)))
+	good := suggestedRewind(p.run(exitOK, "backup"))
+	p.check(testmount.Unmount(p.path("files/card"), 0))
+
+	p.hasGap("~/files/card was left out", exitIncomplete, "restore", "~/files", "--at", good, "--exact")
+	p.says("is not mounted", exitFailed, "restore", "~/files/card", "--at", good, "--exact")
+	p.hasAlbum(".")
+	p.lacksFile("files/card/video")
+
+	plugIn()
+	p.pastesHint(p.run(exitFailed, "status"))
+	p.hasFile("files/card/video", "the original")
+	p.says("No alert is open", exitOK, "dismiss")
+
+	// The user may ask for the files of a disk that is gone.
+	p.check(testmount.Unmount(p.path("files/card"), 0))
+	p.check(testmount.Unmount(p.path("disk"), 0))
+	p.run(exitOK, "restore", "~/files/card", "--at", good)
+	p.hasFile("files/card/video", "the original")
+}

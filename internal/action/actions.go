@@ -50,6 +50,7 @@ var (
 	FillUnrestored = Action{usage: "coffer restore PATH --at ID --missing", purpose: "unrestored"}
 	FillInAsOf     = Action{usage: "coffer restore PATH --at TIME --missing"}
 	RestoreExact   = Action{usage: "coffer restore PATH --at ID --exact"}
+	RewindInRoom   = Action{usage: "coffer restore PATH --at ID --exact --make-room"}
 	PrintFile      = Action{usage: "coffer restore PATH --to -"}
 	PipeFile       = Action{usage: "coffer restore PATH --to - | PROGRAM"}
 	PrintFileOf    = Action{usage: "coffer restore PATH --at ID --to -"}

@@ -28,6 +28,9 @@ type Problem struct {
 	Hint     advice.Hint `json:"hint,omitempty"`    // what to do, one step per line
 	Cause    Cause       `json:"cause,omitempty"`   // why backups fail, if that is known
 
+	// Files counts the affected files of a problem that is announced again when it grows. It is 0 for other problems.
+	Files int `json:"files,omitempty"`
+
 	Timing `json:"-"`
 
 	// Summary and Reason are the two parts of Text, for a front end that shows them separately. Both may be empty.

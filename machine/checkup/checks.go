@@ -79,7 +79,13 @@ var checks = []check{
 func ransomware(m *machine.Machine) (found problem.List) {
 	for _, alert := range m.Alerts() {
 		n := alert.Notice()
-		found = append(found, problem.Problem{Kind: problem.Ransomware, Folder: alert.Source, Text: n.Text, Hint: n.Hint})
+		found = append(found, problem.Problem{
+			Kind:   problem.Ransomware,
+			Folder: alert.Source,
+			Files:  alert.Files,
+			Text:   n.Text,
+			Hint:   n.Hint,
+		})
 	}
 	return found
 }

@@ -14,6 +14,7 @@ import (
 	"slices"
 	"time"
 
+	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/disk"
@@ -86,8 +87,8 @@ func (f *findings) target(ctx context.Context, t *machine.Target) {
 	case errors.Is(err, context.DeadlineExceeded) && t.Kind() == "folder":
 		f.Warn(KindTarget, advice.Say("check its connection"), "%q is not responding", t.Name)
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "disk":
-		f.Warn(KindTarget, advice.Say("plug it in: the backup starts automatically"), "%q is %s", t.Name,
-			disk.Absence(disk.AnyLocked()))
+		f.Warn(KindTarget, advice.Say("plug it in: the backup starts automatically").Say(report.StayUnplugged),
+			"%q is %s", t.Name, disk.Absence(disk.AnyLocked()))
 	case errors.Is(err, upstream.ErrUnavailable) && t.Kind() == "folder":
 		f.Warn(KindTarget, errhint.Of(err).Or(machine.MissingFolderHint(t.Name, t.Path)), "the folder of %q is missing",
 			t.Name)

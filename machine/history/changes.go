@@ -45,6 +45,9 @@ func (c *Changed) note(name string, x snapshot.Change) {
 	if x.Kind != "type" && (isDir || wasDir) {
 		return
 	}
+	if emptied := x.Kind == "content" && x.Old.Size > 0 && x.New.Size == 0; emptied {
+		x.Kind = "removed"
+	}
 	switch x.Kind {
 	case "added":
 		c.Added = append(c.Added, name)

@@ -117,7 +117,7 @@ func (h *History) withRemedy(loss policy.Loss, p Part, o RestoreOptions) report.
 
 	restore := h.restoreFrom(mode, o, p.Path, loss.Before.ID)
 	if in := h.holder(loss.Before); in.Away {
-		loss.Hint = advice.Do(fmt.Sprintf("Connect %q, then %s", in.Target.Name, goal), restore)
+		loss.Hint = advice.Do(fmt.Sprintf("Connect %q, then %s", in.Target.Name, goal), restore).Say(report.StayUnplugged)
 	} else {
 		loss.Hint = h.addTargetFirst(loss.Before, advice.Do("To "+goal, restore))
 	}
@@ -165,16 +165,16 @@ func (h *History) isLastClean(s *snapshot.Snapshot, alert change.Alert) bool {
 }
 
 // closeAlerts closes a source's ransomware alert if the restore has returned the whole source to its state before the
-// attack. Only an exact, in-place restore qualifies.
-func (h *History) closeAlerts(parts []Part, o RestoreOptions, done Restored) error {
-	if !o.Exact || o.To != "" || done.retryMayHelp() || !h.ofThisMachine() {
-		return nil
+// attack. Only an exact, in-place restore qualifies. It reports whether it has closed any.
+func (h *History) closeAlerts(parts []Part, o RestoreOptions, done Restored) (closed bool, err error) {
+	if !o.rewinds() || done.retryMayHelp() || !h.ofThisMachine() {
+		return false, nil
 	}
 
 	m := h.Machine
 	for _, alert := range m.Alerts() {
 		rewinds := func(p Part) bool {
-			whole := p.Backup.Source == alert.Source && p.Inside == "/"
+			whole := p.Backup.Source == alert.Source && p.Inside == "/" && len(p.missingDisks) == 0
 
 			// A file that an older snapshot lacks may have been saved later, and would still be encrypted.
 			complete := len(done.Failed) == 0 || h.isLastClean(p.Backup, alert)
@@ -184,10 +184,11 @@ func (h *History) closeAlerts(parts []Part, o RestoreOptions, done Restored) err
 			continue
 		}
 		if err := m.Journal().Rewound(alert.Source, LastRestore(m)); err != nil {
-			return fmt.Errorf("closing the ransomware alert: %w", err)
+			return closed, fmt.Errorf("closing the ransomware alert: %w", err)
 		}
+		closed = true
 	}
-	return nil
+	return closed, nil
 }
 
 // closeDeletions ends the warning about each mass deletion whose folder has been restored in place from the last
@@ -200,7 +201,7 @@ func (h *History) closeDeletions(parts []Part, o RestoreOptions, done Restored) 
 
 	for _, event := range h.Machine.Deletions() {
 		restores := func(p Part) bool {
-			return p.Backup.ID == event.Before.ID && choose.Within(p.Path, localPath(event.Path))
+			return p.Backup.ID == event.Before.ID && choose.Within(p.Path, localPath(event.Path)) && len(p.missingDisks) == 0
 		}
 		if !slices.ContainsFunc(parts, restores) {
 			continue

@@ -29,6 +29,7 @@ type Preview struct {
 	Withheld  FileSet `json:"withheld"`  // files that do not exist now, but that --missing does not write
 	Differing FileSet `json:"differing"` // files that exist with other content
 	Extra     FileSet `json:"extra"`     // only with --exact: files that the snapshot lacks
+	Later     FileSet `json:"later"`     // only with --exact: files of which a later version goes to a separate folder
 
 	Conflicts []Conflict `json:"conflicts,omitempty"` // why files are withheld
 
@@ -89,6 +90,13 @@ type Shortage struct {
 	Path string `json:"path"`
 	Need int64  `json:"need"` // bytes
 	Free int64  `json:"free"`
+
+	// These are set only for a rewind.
+	Later   int64 `json:"later,omitempty"`   // the part of Need that is for later work
+	Saved   int64 `json:"saved,omitempty"`   // bytes of the files to be set aside that the backups hold
+	Unsaved int64 `json:"unsaved,omitempty"` // bytes of the others
+
+	disk int64 // see the field disks of [survey]
 }
 
 // String explains the shortage in one sentence.
@@ -117,7 +125,7 @@ func (h *History) Preview(ctx context.Context, o RestoreOptions) (Preview, error
 		return Preview{}, fmt.Errorf("%s is a bucket, and only a restore to a folder can be previewed", o.Path)
 	}
 
-	s := newSurvey()
+	s := h.newSurvey()
 	if err := s.add(ctx, plan.Parts, o); err != nil {
 		return Preview{}, err
 	}
@@ -125,7 +133,9 @@ func (h *History) Preview(ctx context.Context, o RestoreOptions) (Preview, error
 		return Preview{}, err
 	}
 
-	s.Gaps = slices.Concat(plan.Gaps, FailedGaps(s.failed))
+	s.Shortages = s.blocking(o)
+
+	s.Gaps = slices.Concat(plan.Gaps, FailedGaps(s.failed), s.laterGaps)
 	if o.Missing {
 		s.Gaps = append(s.Gaps, h.missingGaps(s, plan.Parts, o)...)
 	}
@@ -133,7 +143,7 @@ func (h *History) Preview(ctx context.Context, o RestoreOptions) (Preview, error
 	writes := s.Missing.Count > 0 || (!o.Missing && s.Withheld.Count+s.Differing.Count > 0)
 	gaps, notes := h.lesserFindings(plan.Parts, o, writes)
 	s.Gaps = append(gaps, s.Gaps...)
-	s.Notes = slices.Concat(plan.Notes, notes)
+	s.Notes = slices.Concat(plan.Notes, notes, report.Distinct(s.laterNotes))
 	return s.Preview, nil
 }
 
@@ -141,7 +151,7 @@ func (h *History) Preview(ctx context.Context, o RestoreOptions) (Preview, error
 // files that are in use. [History.Restore] checks only one path at a time, so a caller with several paths should call
 // CheckExact before restoring any of them.
 func (h *History) CheckExact(ctx context.Context, paths []string, o RestoreOptions) error {
-	s := newSurvey()
+	s := h.newSurvey()
 	for _, o.Path = range paths {
 		// A path that cannot be planned needs no space, and its restore reports the error.
 		if plan, err := h.planRestore(ctx, o); err == nil {
@@ -150,7 +160,7 @@ func (h *History) CheckExact(ctx context.Context, paths []string, o RestoreOptio
 			}
 		}
 	}
-	return s.blocked()
+	return s.blocked(o)
 }
 
 // survey builds a [Preview] from the differences between the parts of a plan and the files on disk.
@@ -162,10 +172,26 @@ type survey struct {
 
 	// wanted contains the names in the snapshot of all files in Missing and of their directories, by [Part.Path].
 	wanted map[string]map[string]bool
+
+	// disks identifies the file system of each key of need by its size, since nothing else is portable.
+	disks map[string]int64
+
+	// The other fields are for a rewind; see later.go and space.go.
+	h          *History
+	everything *History // h without its limit in time, once it is needed
+	aside      map[string]*asideFile
+	later      []laterFile
+	laterNeed  map[string]int64 // like need
+	laterGaps  []report.Gap
+	laterNotes []report.Gap
 }
 
-func newSurvey() *survey {
+func (h *History) newSurvey() *survey {
 	return &survey{
+		h:         h,
+		disks:     make(map[string]int64),
+		aside:     make(map[string]*asideFile),
+		laterNeed: make(map[string]int64),
 		conflicts: make(map[restore.Conflict]int),
 		need:      make(map[string]int64),
 		wanted:    make(map[string]map[string]bool),
@@ -216,6 +242,10 @@ func (s *survey) addPart(ctx context.Context, p Part, r restore.Options, o Resto
 			s.InUse = addInUse(s.InUse, InUse{Program: program, File: path.Base(d.Path)})
 		}
 
+		// Discard deletes a modified file anyway, which spaceFor has allowed for.
+		if o.rewinds() && (d.Kind == restore.Extra || (d.Kind == restore.Modified && !o.Discard)) {
+			s.noteAside(d.Path, d.Disk)
+		}
 		if !o.Missing {
 			s.need[d.Disk] += spaceFor(d, o.Discard)
 		} else if d.Kind != restore.Modified && d.Conflict.Kind == "" {
@@ -226,6 +256,9 @@ func (s *survey) addPart(ctx context.Context, p Part, r restore.Options, o Resto
 		}
 	})
 	s.failed = append(s.failed, failed...)
+	if err == nil && o.rewinds() && !p.Backup.Single {
+		s.findLater(ctx, p, r)
+	}
 	return err
 }
 
@@ -254,20 +287,21 @@ func (s *survey) count(d restore.Difference) {
 // spaceFor estimates the additional bytes of disk space needed to restore the file d. The existing file's size is
 // subtracted only if discard is set, because that file is otherwise kept in the Replaced folder.
 func spaceFor(d restore.Difference, discard bool) int64 {
-	const block = 4 << 10 // the allocation unit of most file systems
 	size := d.Size
 	if discard {
 		size = max(size-d.OldSize, 0)
 	}
-	return (size + block - 1) / block * block
+	return blocksOf(size)
 }
 
 // findShortages records in s.Shortages each file system that has too little free space for the restore.
 func (s *survey) findShortages() error {
-	// Nothing portable identifies a file system, so folders count as being on one if their disks have the same size.
 	bySize := make(map[int64]Shortage)
-	for dir, need := range s.need {
-		dir = filepath.FromSlash(dir)
+	for key := range s.laterNeed {
+		s.need[key] += 0 // the rewind itself may need nothing there
+	}
+	for key, need := range s.need {
+		dir := filepath.FromSlash(key)
 		for !disk.Exists(dir) && dir != filepath.Dir(dir) {
 			dir = filepath.Dir(dir)
 		}
@@ -276,7 +310,19 @@ func (s *survey) findShortages() error {
 		if err != nil {
 			return fmt.Errorf("finding the free space in %s: %w", dir, err)
 		}
-		bySize[size] = Shortage{Path: dir, Need: bySize[size].Need + need, Free: free}
+		s.disks[key] = size
+		sum, later := bySize[size], s.laterNeed[key]
+		bySize[size] = Shortage{Path: dir, Need: sum.Need + need + later, Later: sum.Later + later, Free: free, disk: size}
+	}
+
+	for _, f := range s.aside {
+		sum := bySize[s.disks[f.disk]]
+		if f.saved {
+			sum.Saved += blocksOf(f.entry.Size)
+		} else {
+			sum.Unsaved += blocksOf(f.entry.Size)
+		}
+		bySize[s.disks[f.disk]] = sum
 	}
 
 	for size, short := range bySize {
@@ -289,13 +335,19 @@ func (s *survey) findShortages() error {
 	return nil
 }
 
-// blocked returns a [BlockedError] if the restore would run out of disk space or affect files that are in use.
-func (s *survey) blocked() error {
-	if err := s.findShortages(); err != nil {
+// blocking returns the shortages that a restore with the options o cannot resolve by itself.
+func (s *survey) blocking(o RestoreOptions) []Shortage {
+	return slices.DeleteFunc(slices.Clone(s.Shortages), func(short Shortage) bool { return !short.blocks(o) })
+}
+
+// blocked returns a [BlockedError] if the restore would run out of disk space or affect files that are in use, unless
+// o.Force is set.
+func (s *survey) blocked(o RestoreOptions) error {
+	if err := s.findShortages(); err != nil && !o.Force {
 		return err
 	}
-	if s.Any() {
-		return &BlockedError{s.Obstacles}
+	if obstacles := (Obstacles{Shortages: s.blocking(o), InUse: s.InUse}); obstacles.Any() && !o.Force {
+		return &BlockedError{obstacles}
 	}
 	return nil
 }

@@ -124,13 +124,14 @@ func (h *History) withHint(g choose.Gap, o RestoreOptions) report.Gap {
 
 	switch {
 	case g.Other.Offline != "":
-		g.Hint = advice.Do("Connect it, then "+strings.ToLower(goal), h.restoreFrom(mode, o, g.Path, g.Other.Snapshot.ID))
+		g.Hint = advice.Do("Connect it, then "+strings.ToLower(goal), h.restoreFrom(mode, o, g.Path, g.Other.Snapshot.ID)).
+			Say(report.StayUnplugged)
 	case g.Other.Snapshot != nil && (g.Kind == report.Newer || g.OnlyMissing):
 		g.Hint = advice.Do(goal, h.restoreFrom(mode, o, g.Path, g.Other.Snapshot.ID))
 	case g.Other.Snapshot != nil:
 		g.Hint = advice.Do("Another backup has some of them", h.restoreFrom(mode, o, g.Path, g.Other.Snapshot.ID))
 	case g.Kind == report.Offline:
-		g.Hint = advice.Say("Connect it to see which files it has.")
+		g.Hint = advice.Say("Connect it to see which files it has.").Say(report.StayUnplugged)
 	case g.Kind == report.NotMounted:
 		g.Hint = advice.Say("Look for them on that disk, or at a target that has older backups.")
 	case g.Kind == report.Damage:

@@ -12,12 +12,10 @@ import (
 	"coffer/backup"
 	"coffer/backup/change"
 	"coffer/backup/choose"
-	"coffer/backup/osfs"
 	"coffer/backup/policy"
 	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
-	"coffer/backup/tree"
 	"coffer/machine"
 	"coffer/seal"
 )
@@ -238,12 +236,7 @@ func (h *History) inherits(p Part, o RestoreOptions) bool {
 
 // isMounted reports whether a disk is mounted where the named directory of p's snapshot belongs on this machine.
 func (p Part) isMounted(name string) bool {
-	path, err := filepath.EvalSymlinks(filepath.Join(p.chosen.Backup.Top, name))
-	if err != nil {
-		return false
-	}
-	e, err := osfs.Stat(path)
-	return err == nil && e.Flags&tree.Mounted != 0
+	return isMountPoint(filepath.Join(p.chosen.Backup.Top, name))
 }
 
 // recordRestored adds the named path of p's snapshot to what is settled, until [Undo] reverts that.

@@ -224,7 +224,7 @@ func partOptions(p Part, o RestoreOptions) (r restore.Options, written string, e
 
 	r = restore.Options{
 		To: top, Paths: []string{v.Inside}, Exact: o.Exact, Discard: o.Discard, Progress: o.Progress,
-		Record: undoFile(m), Command: o.Command, More: o.More,
+		Record: o.undoFile(m), Command: o.Command, More: o.More,
 		Exclude: m.Settings.Private(top, append(m.AccessKeyFiles(), m.File)...),
 	}
 	if m.Visit != nil { // the access keys must not stay on a borrowed machine
@@ -232,6 +232,7 @@ func partOptions(p Part, o RestoreOptions) (r restore.Options, written string, e
 	}
 	spareExcluded(m, &r, top)
 	skipInnerParts(&r, p, o.To == "")
+	skipMissingDisks(&r, p.missingDisks)
 	if p.sparesSystem {
 		skipSystem(&r, p.wanted)
 	}
@@ -310,10 +311,11 @@ func skipInnerParts(r *restore.Options, p Part, inPlace bool) {
 		return p.Skips(name, dir)
 	}
 
-	// An exact restore must not move the files of the inner parts away.
+	// An exact restore must not move the files of the inner parts away, nor the later work.
 	leftOut := r.Spare
 	r.Spare = func(name string, dir bool, size int64) bool {
-		return p.Skips(name, false) || (leftOut != nil && leftOut(name, dir, size))
+		isLaterWork := dir && laterName.MatchString(strings.TrimPrefix(name, "/"))
+		return isLaterWork || p.Skips(name, false) || (leftOut != nil && leftOut(name, dir, size))
 	}
 }
 

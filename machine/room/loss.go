@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"hash/maphash"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -132,22 +131,6 @@ func (id identity) describes(now identity) bool {
 	return id == now
 }
 
-var contentSeed = maphash.MakeSeed()
-
-// contentOf returns a fingerprint of a file's content, which is comparable within one repository and process.
-func contentOf(e *tree.Entry) uint64 {
-	var h maphash.Hash
-	h.SetSeed(contentSeed)
-	maphash.WriteComparable(&h, e.Size)
-	for i := range e.Content {
-		h.Write(e.Content[i][:])
-	}
-	for _, hole := range e.Holes {
-		maphash.WriteComparable(&h, hole)
-	}
-	return h.Sum64()
-}
-
 // assessment collects the files that stay on a target and those that a deletion removes.
 type assessment struct {
 	kept    map[uint64]bool
@@ -218,14 +201,14 @@ func inside(dir, path string) bool {
 }
 
 func (a *assessment) keep(e *tree.Entry, rekeyed bool) {
-	a.kept[contentOf(e)] = true
+	a.kept[snapshot.ContentOf(e)] = true
 	if rekeyed && e.Ctime != (tree.Time{}) {
 		a.rekeyed[identityOf(e)] = true
 	}
 }
 
 func (a *assessment) remove(path string, e *tree.Entry, oldKey bool) {
-	v := version{path, contentOf(e)}
+	v := version{path, snapshot.ContentOf(e)}
 	if a.kept[v.content] || slices.Contains(a.removed[v], identityOf(e)) {
 		return
 	}
@@ -305,11 +288,11 @@ func OtherNames(ctx context.Context, t *machine.Target, path string) ([]string, 
 	names := make(map[string]bool)
 	noteContent := func(name string, e *tree.Entry) {
 		if e.Size > 0 && inside(path, name) {
-			contents[contentOf(e)] = true
+			contents[snapshot.ContentOf(e)] = true
 		}
 	}
 	noteName := func(name string, e *tree.Entry) {
-		if !inside(path, name) && contents[contentOf(e)] {
+		if !inside(path, name) && contents[snapshot.ContentOf(e)] {
 			names[name] = true
 		}
 	}

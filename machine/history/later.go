@@ -1,0 +1,324 @@
+package history
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"coffer/backup/choose"
+	"coffer/backup/osfs"
+	"coffer/backup/report"
+	"coffer/backup/restore"
+	"coffer/backup/snapshot"
+	"coffer/backup/tree"
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/config"
+	"coffer/internal/disk"
+	"coffer/internal/human"
+	"coffer/machine"
+)
+
+// A rewind, which is an exact restore in place, moves everything that was written after its snapshot to Replaced. After
+// an attack those files are often encrypted, although a later snapshot has them intact. The rewind therefore also
+// restores the later work: for each file, the newest version in a later snapshot that is neither on the disk nor in the
+// rewind's own snapshot. That rule needs no guess about which content is the good one.
+
+// LaterWork says where a rewind has put the later work.
+type LaterWork struct {
+	Files   int      `json:"files"`
+	Folders []string `json:"folders"` // one at the top of each source that has later work
+}
+
+const laterLayout = "Later work 2006-01-02 15.04"
+
+// laterName matches the names of the folders for later work, which no rewind moves away.
+var laterName = regexp.MustCompile(`^Later work \d{4}-\d\d-\d\d \d\d\.\d\d( \d+)?$`)
+
+// laterFile is a version of a file in a snapshot after the one that a rewind restores.
+type laterFile struct {
+	in      *snapshot.Snapshot
+	name    string // in the snapshot, without a leading slash
+	entry   tree.Entry
+	content uint64
+}
+
+// laterSnapshots returns the reachable and trusted snapshots that follow the one of p, newest first. Incomplete
+// snapshots count too, because on a full target they have the only copies.
+func (s *survey) laterSnapshots(ctx context.Context, p Part) (later []*snapshot.Snapshot, err error) {
+	if s.everything == nil {
+		s.everything = s.h
+	}
+	if from := s.everything.from; from.Until != "" {
+		from.Until = ""
+		everything, err := Open(ctx, s.h.Machine, from)
+		if err != nil {
+			return nil, err
+		}
+		s.everything = everything
+	}
+
+	for _, b := range slices.Backward(s.everything.backups()) {
+		switch {
+		case b.Source != p.Backup.Source || b.Top != Top(p.Backup) || b.Single || !b.Order().After(p.Backup.Order()):
+		case b.Offline == "":
+			later = append(later, b.Snapshot)
+		case b.Root.Subtree != p.Backup.Root.Subtree:
+			s.laterNotes = append(s.laterNotes, report.Gap{
+				Kind: report.Offline,
+				Text: fmt.Sprintf("%q is not connected, and may have more of your later work.", b.Offline),
+				Hint: advice.Say("If you miss any, connect it once this computer is clean, and repeat the rewind."),
+			})
+		}
+	}
+	return later, nil
+}
+
+// findLater adds the later work of p to the survey, and notes which of the files to be set aside a snapshot holds. Errors
+// become gaps, because they must not prevent the rewind.
+func (s *survey) findLater(ctx context.Context, p Part, r restore.Options) {
+	later, err := s.laterSnapshots(ctx, p)
+	if len(later) > 0 {
+		err = s.selectLater(ctx, p, r, later)
+	}
+	if err != nil {
+		s.laterGaps = append(s.laterGaps, unreadable("Some of your later work may be missing", err))
+	}
+}
+
+func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, later []*snapshot.Snapshot) error {
+	top := Top(p.Backup)
+	versions, available, failed := s.laterVersions(ctx, p, r, later)
+
+	indexed := make(map[*machine.Repository]bool)
+	for _, x := range later {
+		if repo := s.everything.Repository(x); !indexed[repo] {
+			indexed[repo] = true
+			failed = cmp.Or(failed, repo.Store.Refresh(ctx))
+		}
+	}
+
+	// An interrupted or earlier rewind has already moved some of the files.
+	earlier := earlierFolders(top, p.Backup.Time)
+	offered := make(map[uint64]bool) // the contents that are in a folder of later work
+	for file, all := range versions {
+		for _, v := range all {
+			repo := s.everything.Repository(v.in)
+			aside := s.aside[file]
+			if (aside != nil || !available[v.content]) && isAt(ctx, repo.Browser, &v.entry, file) {
+				available[v.content] = true
+				if aside != nil && !v.in.Temporary() {
+					aside.saved = aside.saved || repo.Has(ctx, &v.entry)
+				}
+			}
+			for _, dir := range earlier {
+				found := available
+				if filepath.Dir(dir) == top {
+					found = offered
+				}
+				found[v.content] = found[v.content] || isAt(ctx, repo.Browser, &v.entry, filepath.Join(dir, v.name))
+			}
+		}
+	}
+
+	for _, file := range slices.Sorted(maps.Keys(versions)) {
+		// The logs of a database come back with it.
+		if db, isLog := osfs.DatabaseOf(file); isLog && versions[db] != nil {
+			continue
+		}
+		i := slices.IndexFunc(versions[file], func(v laterFile) bool { return !available[v.content] || offered[v.content] })
+		if i >= 0 && !offered[versions[file][i].content] {
+			v := versions[file][i]
+			s.later = append(s.later, v)
+			s.Later.add(file, v.entry.Size)
+			s.laterNeed[filepath.ToSlash(top)] += blocksOf(v.entry.Size)
+		}
+	}
+	return cmp.Or(ctx.Err(), failed)
+}
+
+// laterVersions returns the distinct versions of each file of p in the later snapshots, newest first and by local path,
+// and the contents that the rewind itself restores. After an error, the results lack what could not be read.
+func (s *survey) laterVersions(
+	ctx context.Context, p Part, r restore.Options, later []*snapshot.Snapshot,
+) (versions map[string][]laterFile, restored map[uint64]bool, failed error) {
+	// Content under different keys cannot be compared, so the size and time have to show that nothing was written.
+	type stamp struct {
+		file  string
+		size  int64
+		mtime tree.Time
+	}
+	hasOtherKey := func(x *snapshot.Snapshot) bool { return s.everything.Repository(x).Age != p.In.Repo(p.Backup).Age }
+	keysDiffer := slices.ContainsFunc(later, hasOtherKey)
+	unwritten := make(map[stamp]bool)
+
+	top := Top(p.Backup)
+	restored = make(map[uint64]bool)
+	var walk snapshot.FileWalk
+	failed = walk.Walk(ctx, p.Repo().Browser, p.Backup, top, func(file string, e *tree.Entry) {
+		if choose.Within(p.Path, file) {
+			restored[snapshot.ContentOf(e)] = true
+		}
+		if keysDiffer {
+			unwritten[stamp{file, e.Size, e.Mtime}] = true
+		}
+	})
+
+	versions = make(map[string][]laterFile)
+	for _, x := range later {
+		otherKey := hasOtherKey(x)
+		err := walk.Walk(ctx, s.everything.Repository(x).Browser, x, top, func(file string, e *tree.Entry) {
+			name, _ := pathIn(x, file)
+			v := laterFile{in: x, name: name[1:], entry: *e, content: snapshot.ContentOf(e)}
+			known := slices.ContainsFunc(versions[file], func(other laterFile) bool { return other.content == v.content })
+			if known || e.Size == 0 || !choose.Within(p.Path, file) || skips(r, v.name) {
+				return
+			}
+			if otherKey && unwritten[stamp{file, e.Size, e.Mtime}] {
+				restored[v.content] = true
+			}
+			versions[file] = append(versions[file], v)
+		})
+		failed = cmp.Or(failed, err)
+	}
+	return versions, restored, failed
+}
+
+// skips reports whether a restore with the options r leaves out the named file, or a directory above it.
+func skips(r restore.Options, file string) bool {
+	for name := file; name != "."; name = path.Dir(name) {
+		if r.Skip(name, name != file) {
+			return true
+		}
+	}
+	return false
+}
+
+// earlierFolders returns the folders at top into which restores have put replaced files or later work since a time.
+func earlierFolders(top string, since time.Time) (dirs []string) {
+	for _, parent := range []string{top, filepath.Join(top, restore.Replaced)} {
+		// Without these folders, a rewind only offers more.
+		entries, _ := os.ReadDir(parent)
+		for _, e := range entries {
+			if !e.IsDir() || (parent == top && !laterName.MatchString(e.Name())) {
+				continue
+			}
+			if info, err := e.Info(); err == nil && (parent == top || !info.ModTime().Before(since.Add(-time.Minute))) {
+				dirs = append(dirs, filepath.Join(parent, e.Name()))
+			}
+		}
+	}
+	return dirs
+}
+
+// isAt reports whether the local file has the content of the saved file e. An unreadable file does not.
+func isAt(ctx context.Context, in *snapshot.Browser, e *tree.Entry, file string) bool {
+	dir, err := osfs.Open(filepath.Dir(file))
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+
+	var now tree.Entry
+	if dir.Stat(filepath.Base(file), &now) != nil || now.Type != tree.File || now.Size != e.Size {
+		return false
+	}
+	hasCtime := dir.Kind().HasChangeTime() && e.Ctime != tree.Time{}
+	if hasCtime && e.Ctime == now.Ctime && e.Mtime == now.Mtime && e.Inode == now.Inode {
+		return true
+	}
+
+	f, err := dir.File(filepath.Base(file))
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return in.Matches(ctx, e, f)
+}
+
+// writeLater restores the later work that the survey has found, as part of the same undoable operation as the rewind. It
+// comes before the rewind, so that an interruption cannot lose the knowledge of what was on the disk.
+func (s *survey) writeLater(ctx context.Context, o RestoreOptions) (done LaterWork) {
+	names := make(map[*snapshot.Snapshot]map[string]bool)
+	for _, v := range s.later {
+		if names[v.in] == nil {
+			names[v.in] = make(map[string]bool)
+		}
+		for name := v.name; name != "."; name = path.Dir(name) {
+			names[v.in][name] = true
+		}
+	}
+
+	folders := make(map[string]string) // by the top of the source
+	for _, x := range slices.SortedFunc(maps.Keys(names), snapshot.OldestFirst) {
+		top := Top(x)
+		if folders[top] == "" {
+			folders[top] = newLaterFolder(top)
+			done.Folders = append(done.Folders, folders[top])
+		}
+
+		// The malware may be among these files.
+		r := restore.Options{To: folders[top], Inert: true, Record: o.undoFile(s.h.Machine), Command: o.Command, More: true}
+		writeOnly(&r, names[x])
+		release := s.everything.holder(x).Target.DiskUse().Hold()
+		written, err := s.everything.Repository(x).Restore(ctx, x, r)
+		release()
+
+		done.Files += int(written.Files)
+		if err != nil {
+			written.Failed = append(written.Failed, report.NewFileError(r.To, err))
+		}
+		s.laterGaps = append(s.laterGaps, FailedGaps(written.Failed)...)
+	}
+	return done
+}
+
+// newLaterFolder returns an unused path at top for later work.
+func newLaterFolder(top string) string {
+	first := filepath.Join(top, time.Now().Format(laterLayout))
+	dir := first
+	for n := 2; disk.Exists(dir); n++ {
+		dir = first + " " + strconv.Itoa(n)
+	}
+	return dir
+}
+
+// fitLater drops the later work on a disk that exceeds the given number of bytes, and reports it as a gap. Files that
+// look encrypted go first, which changes only what the user has to fetch by hand.
+func (s *survey) fitLater(disk, bytes int64) {
+	slices.SortStableFunc(s.later, func(a, b laterFile) int {
+		return cmp.Or(cmp.Compare(a.entry.Flags&tree.Noise, b.entry.Flags&tree.Noise), cmp.Compare(a.entry.Size, b.entry.Size))
+	})
+
+	var left []laterFile
+	s.later = slices.DeleteFunc(s.later, func(v laterFile) bool {
+		if s.disks[filepath.ToSlash(Top(v.in))] != disk {
+			return false
+		}
+		if size := blocksOf(v.entry.Size); size <= bytes {
+			bytes -= size
+			return false
+		}
+		left = append(left, v)
+		return true
+	})
+	if len(left) == 0 {
+		return
+	}
+
+	first := config.FolderName(filepath.Join(Top(left[0].in), left[0].name))
+	s.laterGaps = append(s.laterGaps, report.Gap{
+		Kind: report.NotWritten,
+		Text: fmt.Sprintf("There was no room for the later versions of %s, such as %s. They are still in the backups.",
+			human.Count(len(left), "file"), first),
+		Hint: advice.Do("List its versions", action.Find.For(first).With(s.h.Options()...)),
+	})
+}
