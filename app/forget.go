@@ -267,17 +267,18 @@ func (a *App) forgetIn(
 		return repo.Explain(err)
 	}
 
-	// Another machine's snapshots may be kept by its own policy, or by an alert there.
-	if len(ids) > 0 || f.From.Host != "" {
-		unexpired, err := withoutExpired(ctx, t.Machine, repo, report.Removed)
-		if err != nil {
-			return repo.Explain(err)
-		}
-		if len(unexpired) > 0 {
-			title := fmt.Sprintf("Delete %s from %q?", human.Count(len(report.Removed), "backup"), t.Name)
-			if r.Loss, err = a.confirmForget(ctx, t, title, unexpired, f); err != nil {
-				return err
-			}
+	unexpired, err := withoutExpired(ctx, t.Machine, repo, report.Removed)
+	switch {
+	case err != nil:
+		return repo.Explain(err)
+	case len(ids) == 0 && f.From.Host == "":
+		// Like the service, leave the folders alone that are no longer in the settings, since nothing pins their snapshots.
+		report.Removed = slices.DeleteFunc(report.Removed, func(s *snapshot.Snapshot) bool { return slices.Contains(unexpired, s) })
+		report.Kept = append(report.Kept, unexpired...)
+	case len(unexpired) > 0:
+		title := fmt.Sprintf("Delete %s from %q?", human.Count(len(report.Removed), "backup"), t.Name)
+		if r.Loss, err = a.confirmForget(ctx, t, title, unexpired, f); err != nil {
+			return err
 		}
 	}
 	if !f.DryRun {
@@ -302,13 +303,12 @@ func (a *App) forgetIn(
 func withoutExpired(
 	ctx context.Context, m *machine.Machine, repo *machine.Repository, all []*snapshot.Snapshot,
 ) ([]*snapshot.Snapshot, error) {
-	o := retention(ctx, m, "")
-	if o.Keep.Empty() {
-		return all, nil
+	if len(all) == 0 {
+		return nil, nil
 	}
-	policy, err := repo.Forget(ctx, o)
+	expired, err := m.Expire(ctx, repo, snapshot.ForgetOptions{Keep: machine.Keep(m.Settings.Keep), DryRun: true})
 	return slices.DeleteFunc(slices.Clone(all), func(s *snapshot.Snapshot) bool {
-		return slices.ContainsFunc(policy.Removed, func(expired *snapshot.Snapshot) bool { return expired.ID == s.ID })
+		return slices.ContainsFunc(expired, func(x *snapshot.Snapshot) bool { return x.ID == s.ID })
 	}), err
 }
 
@@ -321,7 +321,11 @@ func (a *App) confirmForget(
 	if err != nil {
 		return nil, err
 	}
-	return &loss, a.confirmDeletion(ctx, f.Yes || f.DryRun, title, append(describeLoss(t.Name, loss), namesOf(snapshots)...))
+	lines := append(describeLoss(t.Name, loss), namesOf(snapshots)...)
+	if len(t.Machine.Alerts()) > 0 {
+		lines = append(lines, "A ransomware alert is open, so these backups may have the only intact copies of your files.")
+	}
+	return &loss, a.confirmDeletion(ctx, f.Yes || f.DryRun, title, lines)
 }
 
 // forgetOldKey deletes the snapshots on t that are encrypted with an old key and have been superseded by snapshots

@@ -27,7 +27,8 @@ func (a *App) confirmDeletion(ctx context.Context, yes bool, title string, lines
 			"Run the command in a terminal. A script can answer with --yes.")
 	}
 
-	sure, err := a.sure(ctx, title+"\n"+strings.Join(lines, "\n"))
+	sure, err := a.sure(ctx, title+"\n"+strings.Join(lines, "\n")+
+		"\nSay no if you see files that you did not delete or change yourself.")
 	if err == nil && !sure {
 		return errDeclined
 	}
@@ -61,7 +62,7 @@ func partsOf(l room.Loss) (parts []lostFiles) {
 // describeLoss returns the lines that tell the user what a target can no longer restore after a deletion.
 func describeLoss(target string, l room.Loss) []string {
 	if !l.Any() {
-		return []string{fmt.Sprintf("%q loses no file or version that it can restore now.", target)}
+		return []string{fmt.Sprintf("%q keeps the content of every file and version that it has now.", target)}
 	}
 
 	lines := []string{fmt.Sprintf("%q can then no longer restore:", target)}
@@ -87,7 +88,7 @@ func summarizeLoss(l room.Loss) string {
 		texts = append(texts, "files that cannot be listed")
 	}
 	if len(texts) == 0 {
-		return "No file or version is lost."
+		return "No file's content is lost."
 	}
 	return "You lose the backups of " + human.And(texts) + "."
 }

@@ -14,6 +14,7 @@ import (
 	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/ask"
+	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/machine/room"
@@ -176,7 +177,7 @@ func TestPurgeNamesEarlierPath(t *testing.T) {
 	if gaps, rest := SplitGaps(err); len(gaps) != 1 || len(rest) > 0 || !gaps[0].Hint.Offers(action.Purge) {
 		t.Fatalf("%v after\n%s", err, got)
 	}
-	wantText(t, filepath.ToSlash(got), "earlier names of 1 file: ~/docs/downloaded", "still backed up in 1 file: ~/docs/copy")
+	wantText(t, filepath.ToSlash(got), "not on this computer now, for 1 file: ~/docs/downloaded", "still backed up in 1 file: ~/docs/copy")
 }
 
 // The purged file is a small part of a pack, which an ordinary prune would keep.
@@ -257,5 +258,27 @@ func TestAdviceSurvivesNewIDs(t *testing.T) {
 	testfiles.Must(t, err)
 	if got, err := os.ReadFile(c.doc("photos/7")); string(got) != "photo 7" {
 		t.Errorf("got %q, %v", got, err)
+	}
+}
+
+// The command that room recommends deletes no more than the service would.
+func TestForgetSparesRemovedFolder(t *testing.T) {
+	c := backedUp(t)
+	for _, text := range []string{"first", "second"} {
+		c.write("letter", text)
+		c.backsUp()
+	}
+	before := len(c.snapshots())
+
+	m := c.open()
+	m.Settings.Keep = config.Keep{Monthly: 1}
+	configured := m.Settings.Folders
+	for _, folders := range [][]config.Folder{nil, configured} {
+		m.Settings.Folders = folders
+		_, err := c.unattended().Forget(t.Context(), m, nil, &ForgetOptions{FreeNow: true})
+		testfiles.Must(t, err)
+		if left := len(c.snapshots()); (left == before) != (folders == nil) {
+			t.Errorf("with %d folders, %d of %d snapshots are left", len(folders), left, before)
+		}
 	}
 }

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
 
+	"coffer/backup/choose"
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/internal/action"
@@ -30,6 +32,8 @@ type PurgeOptions struct {
 	Target  string // empty: all targets
 	Exclude bool   // also leave the path out of future backups
 	Yes     bool
+
+	forRoom bool // the user wants space, and does not mind if the content stays under other names
 }
 
 // Purge removes a file or folder from all snapshots made by this machine or by the machines that it replaced, and
@@ -108,7 +112,7 @@ func (a *App) Purge(ctx context.Context, m *machine.Machine, path string, o Purg
 		gaps = append(gaps, savedAgain(ctx, targets, path)...)
 	}
 
-	gaps = append(gaps, a.reportOtherNames(others, o.Target)...)
+	gaps = append(gaps, a.reportOtherNames(m, others, o)...)
 
 	// This comes last because it starts backups.
 	for _, t := range purged {
@@ -142,11 +146,17 @@ func otherNames(ctx context.Context, targets []*machine.Target, path string) (al
 // reportOtherNames tells the user under which paths the purged content still restores. A purge never removes them by
 // itself, because only the user knows whether a path is an earlier name of a secret or a copy that they want to keep.
 // The paths that no longer exist are easy to overlook, so they make the purge incomplete.
-func (a *App) reportOtherNames(paths []string, target string) []report.Gap {
+func (a *App) reportOtherNames(m *machine.Machine, paths []string, o PurgeOptions) []report.Gap {
 	const shown = 5
 	var existing, gone []string
+	var missingDisks []string
+	for _, f := range m.Settings.Folders {
+		missingDisks = append(missingDisks, m.MissingDisks(f)...)
+	}
 	for _, path := range paths {
-		if _, err := os.Lstat(path); err == nil {
+		_, err := os.Lstat(path)
+		unplugged := slices.ContainsFunc(missingDisks, func(disk string) bool { return choose.Within(disk, path) })
+		if o.forRoom || unplugged || !errors.Is(err, fs.ErrNotExist) {
 			existing = append(existing, path)
 		} else {
 			gone = append(gone, path)
@@ -163,13 +173,17 @@ func (a *App) reportOtherNames(paths []string, target string) []report.Gap {
 		return nil
 	}
 
-	gap := report.Gap{Kind: report.Failed, Text: "The same content still restores under the earlier names of " + describe(gone)}
+	gap := report.Gap{
+		Kind: report.Failed,
+		Text: "The same content still restores under names that are not on this computer now, for " + describe(gone),
+		Hint: advice.Say("These may be its last copies, so leave them unless the content itself must be gone."),
+	}
 	for _, path := range gone[:min(len(gone), shown)] {
 		purge := action.Purge.For(config.FolderName(path))
-		if target != "" {
-			purge = purge.With(action.Target(target))
+		if o.Target != "" {
+			purge = purge.With(action.Target(o.Target))
 		}
-		gap.Hint = gap.Hint.Do("If that must go too", purge)
+		gap.Hint = gap.Hint.Do("If it must", purge)
 	}
 	return []report.Gap{gap}
 }

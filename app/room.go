@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"coffer/backup/maintenance"
+	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/internal/action"
 	"coffer/internal/advice"
@@ -57,6 +58,10 @@ func (a *App) MakeRoom(ctx context.Context, m *machine.Machine, name string) (*R
 
 	a.working("Measuring your backups")
 	survey, err := room.Measure(ctx, t)
+	if err != nil && !machine.Unreadable(err) && !errors.Is(err, report.ErrVersion) {
+		// A repair needs space too, whereas a move copies what can be read.
+		return nil, errhint.Advise(err, advice.Do("Use a bigger disk", action.MoveTarget).Do("Or repair the backups first", action.Repair))
+	}
 	if err != nil {
 		return nil, t.Explain(err)
 	}
@@ -222,7 +227,7 @@ func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, 
 		case err != nil || chosen.Kind == room.Move:
 			return err
 		case chosen.Kind == room.Path:
-			err = a.Purge(ctx, t.Machine, chosen.Path, PurgeOptions{Target: t.Name})
+			err = a.Purge(ctx, t.Machine, chosen.Path, PurgeOptions{Target: t.Name, forRoom: true})
 		default:
 			err = a.deleteForRoom(ctx, t, chosen)
 		}
@@ -272,8 +277,14 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 
 // deleteForRoom deletes exactly the snapshots that the user has been shown, and frees their space.
 func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choice) error {
-	if !c.Recommended() {
-		// The files may have changed while the choices were on the screen.
+	// The settings and the files may have changed while the choices were on the screen.
+	if c.Recommended() {
+		kept, err := withoutExpired(ctx, t.Machine, c.Repo, c.Snapshots)
+		if err != nil {
+			return c.Repo.Explain(err)
+		}
+		c.Snapshots = slices.DeleteFunc(slices.Clone(c.Snapshots), func(s *snapshot.Snapshot) bool { return slices.Contains(kept, s) })
+	} else {
 		loss, err := room.Lost(ctx, t, c.Deletion)
 		if err != nil {
 			return err

@@ -167,7 +167,7 @@ func (a *App) runMove(ctx context.Context, plan move) error {
 		return err
 	}
 	if _, err := history.All(ctx, t, time.Time{}); machine.Unreadable(err) {
-		return t.Explain(err)
+		gaps = append(gaps, gapOf(report.NotRead, t.Explain(err)))
 	}
 	a.relink(ctx, t.Machine) // the listing has filled the cache
 	if err := a.ReloadService(ctx, t.Machine.Settings); err != nil {
@@ -177,10 +177,12 @@ func (a *App) runMove(ctx context.Context, plan move) error {
 	gaps = append(gaps, a.backUpAfterMove(ctx, t)...)
 
 	moved := fmt.Sprintf("Your backups have moved to %q", t.Name)
+	old := fmt.Sprintf("This computer no longer uses %q and has deleted nothing there.", plan.from.Name)
+	if len(gaps) == 0 {
+		old += " If other computers back up to it, move each of them before you erase it."
+	}
 	incomplete := a.conclude(moved+", with all old versions.", moved+", but:", gaps,
-		advice.Sayf("This computer no longer uses %q and has deleted nothing there. "+
-			"If other computers back up to it, move each of them before you erase it.", plan.from.Name).
-			Say("If you keep it, label it as outdated, because recovering from it gives you the files as of this move.")...)
+		advice.Say(old).Say("If you keep it, label it as outdated, because recovering from it gives you the files as of this move.")...)
 	return errors.Join(incomplete, a.dropFromMetadata(ctx, plan.from), a.offerSheet(ctx, staleBefore))
 }
 
@@ -233,7 +235,7 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 		return nil, a.conclude("", moveUnfinished, gaps, next...)
 	}
 	if len(gaps) > 0 {
-		if err := a.confirmIncompleteMove(ctx, plan, gaps); err != nil {
+		if err := a.confirmIncompleteMove(ctx, plan, gaps, len(copied.Failed)); err != nil {
 			return nil, err
 		}
 		gaps = append(gaps, report.Gap{Kind: report.Failed, Text: fmt.Sprintf("Keep %q, which has what was not copied.", from.Name)})
@@ -251,12 +253,20 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 const moveUnfinished = "The move is not finished, so both targets stay in use:"
 
 // confirmIncompleteMove returns an error unless the user wants to finish a move without what cannot be copied. Repeating
-// the move would never copy more, and finishing it deletes nothing.
-func (a *App) confirmIncompleteMove(ctx context.Context, plan move, gaps []report.Gap) (err error) {
+// the move would not replace an incomplete copy, and finishing it deletes nothing. The gaps start with the given number of
+// unreadable files.
+func (a *App) confirmIncompleteMove(ctx context.Context, plan move, gaps []report.Gap, files int) (err error) {
 	finish := plan.force
 	if !finish && a.Interactive {
-		finish, err = a.yes(ctx, fmt.Sprintf("Finish the move without what cannot be copied?\n%s\n"+
-			"Everything else is on %q, and nothing is deleted from %q.", gaps[0].Text, plan.to.Name, plan.from.Name))
+		lines := []string{"Finish the move without what cannot be copied?"}
+		if files > 0 {
+			lines = append(lines, fmt.Sprintf("%s cannot be read, such as %s", human.Count(files, "file"), gaps[0].Text))
+		}
+		for _, g := range gaps[files:] {
+			lines = append(lines, g.Text)
+		}
+		lines = append(lines, fmt.Sprintf("Everything else is on %q, and nothing is deleted from %q.", plan.to.Name, plan.from.Name))
+		finish, err = a.sure(ctx, strings.Join(lines, "\n"))
 	}
 	if finish || err != nil {
 		return err

@@ -21,8 +21,8 @@ Before it deletes a backup that the policy would keep, forget shows which files 
 then no longer restore, and asks.
 
 The policy always keeps the latest backup of each folder, and deletes nothing while a ransomware
-alert is open. It covers only backups made by this machine; use --from for any other machine,
-including one that this machine replaced.
+alert is open. It covers only the folders in this machine's settings; use --from for any
+other machine, including one that this machine replaced.
 
 --old-key deletes backups made with an earlier key, provided that the same machine has since
 backed up the folder with the new key. With --from, it deletes all of that machine's backups

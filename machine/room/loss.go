@@ -5,10 +5,9 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"path/filepath"
 	"slices"
-	"strings"
 
+	"coffer/backup/choose"
 	"coffer/backup/osfs"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
@@ -178,7 +177,7 @@ func (all inventory) lost(ctx context.Context, d Deletion) (Loss, error) {
 			case doomed[s.ID] || inside(d.Path, path):
 				a.remove(path, e, s.repo.Age > 0)
 			case keeps:
-				a.keep(e, hasOldKey && s.repo.Age == 0)
+				a.keep(e, hasOldKey && s.repo.Age == 0 && s.repo.Has(ctx, e))
 			}
 		})
 		if err != nil && !isDamage(err) {
@@ -194,11 +193,8 @@ func (all inventory) lost(ctx context.Context, d Deletion) (Loss, error) {
 
 func isDamage(err error) bool { return report.IsLost(err) || errors.Is(err, report.ErrVersion) }
 
-// inside reports whether path is dir or lies below it. Both are clean, and nothing is inside "".
-func inside(dir, path string) bool {
-	rest, ok := strings.CutPrefix(path, dir)
-	return ok && dir != "" && (rest == "" || rest[0] == filepath.Separator)
-}
+// inside is [choose.Within], by which a purge selects its files, except that nothing is inside "".
+func inside(dir, path string) bool { return dir != "" && choose.Within(dir, path) }
 
 func (a *assessment) keep(e *tree.Entry, rekeyed bool) {
 	a.kept[snapshot.ContentOf(e)] = true
