@@ -381,7 +381,8 @@ func (a *App) forgetOldKey(ctx context.Context, t *machine.Target, f *ForgetOpti
 
 	r.Kept += len(old.LastCopies)
 	for _, c := range old.LastCopies {
-		a.pending("Kept: the backup from %s, which has the last copy of %s.", shownTime(c.Snapshot.Time), config.FolderName(c.Path))
+		a.pending("Kept: the backup from %s, which has the last copy of %s.",
+			shownTime(c.Snapshot.Time), config.FolderName(c.Path))
 		a.next(advice.Do("If you no longer need that", action.Forget.For(c.Snapshot.ID)))
 	}
 	r.Kept += old.Named

@@ -107,7 +107,8 @@ func parse(t *testing.T, lines []string) []Backup {
 				s.Unread = []snapshot.Unread{{Path: "/", Partly: true}}
 			case word[0] == '-':
 				dir, read, saved := strings.Cut(word[1:], ":")
-				s.Unread = append(s.Unread, snapshot.Unread{Path: "/" + dir, Reason: snapshot.NotMounted, Order: dayOf(read), Missing: !saved})
+				disk := snapshot.Unread{Path: "/" + dir, Reason: snapshot.NotMounted, Order: dayOf(read), Missing: !saved}
+				s.Unread = append(s.Unread, disk)
 			case word == "damaged":
 				delete(repo.files, s)
 			case word == "offline":
@@ -306,7 +307,8 @@ func TestChoose(t *testing.T) {
 		{name: "succession/that file has been restored too", path: "/h", want: "/h=3",
 			backups: []string{"A /h =1 f@1 g@1", "B /h =1 f@? g@2", "B /h =2 seen2 seen1 f@1 g@3"}},
 		{name: "succession/the restored backup had an old copy of a disk", path: "/h/card", want: "/h/card=4 !unrestored 2",
-			backups: []string{"A /h =1 card/f@1", "B /h =1 card/f@1 card/g@2", "A /h =1 -card:1 card/f@1", "A /h =2 seen3 card/f@1"}},
+			backups: []string{"A /h =1 card/f@1", "B /h =1 card/f@1 card/g@2", "A /h =1 -card:1 card/f@1",
+				"A /h =2 seen3 card/f@1"}},
 
 		{name: "unread/later copy elsewhere", path: "/h", want: "/h=3 !newer 2",
 			backups: []string{"A /h f@1", "B /h f@2", "A /h f@1!1"}},

@@ -143,10 +143,10 @@ func (c *chooser) noteMisdated(ctx context.Context, p Part) {
 	}
 
 	i := slices.IndexFunc(c.rivals, func(b Backup) bool { return b.Source == p.Backup.Source })
+	if len(c.rivals) == 0 {
+		c.gaps = append(c.gaps, newGap(report.Newer, "The clock was set back, so this backup may be later than it says."))
+	}
 	if i < 0 {
-		if len(c.rivals) == 0 {
-			c.gaps = append(c.gaps, newGap(report.Newer, "The clock was set back, so this backup may be later than its date says."))
-		}
 		return
 	}
 	b := c.rivals[i]

@@ -161,7 +161,8 @@ func collapseDeepest(byPath map[string]Unread) {
 		delete(byPath, name)
 		u.Path, u.Partly = path.Dir(name), true
 		if other, listed := byPath[u.Path]; listed {
-			u.Reason, u.Partly, u.OrLater = other.Reason, other.Partly, !other.Partly
+			u.Reason, u.Partly = other.Reason, other.Partly
+			u.OrLater = !other.Partly
 			u.Missing = u.Missing || other.Missing
 			if other.Order.Before(u.Order) {
 				u.Order, u.Time = other.Order, other.Time

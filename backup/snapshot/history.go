@@ -59,7 +59,10 @@ func (p *Publisher) chooseHistory(ctx context.Context) error {
 			// The old history belongs to this machine only up to now. m.id chooses the new one.
 			own := Settled{History: m.History.String(), Path: "/", Order: m.Last}
 			m.Settled = m.succession().Merge(Succession{own}).documents()
-			m.Confirmed, m.Restored, m.Forked = nil, nil, time.Time{}
+
+			// These refer to the last predecessor, which is about to change.
+			m.Confirmed, m.Restored = nil, nil
+			m.Forked = time.Time{}
 			m.tick(calendar.Now())
 			m.Earlier = append(m.Earlier, ancestor{ID: m.History, Until: m.Last})
 			m.History = pack.Name{}

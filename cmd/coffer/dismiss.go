@@ -50,6 +50,7 @@ iCloud. Both choices are saved in the settings.`,
 			return a.result(a.Dismiss(m, paths))
 		}),
 	}
+
 	cmd.Flags().BoolVar(&disk, "missing-disk", false, "stop waiting for a disk that is gone permanently")
 	cmd.Flags().BoolVar(&unrestored, "unrestored", false, "ignore a previous machine's backups that you have not restored")
 	cmd.Flags().BoolVar(&both, "both-in-use", false, "accept that the previous machine keeps making backups")

@@ -174,7 +174,8 @@ func TestDrillLeavesNoTrace(t *testing.T) {
 	before := server.Sh("find target -type f -exec sha256sum {} + | sort")
 
 	spare := newPerson(t)
-	spare.run(exitOK, "restore", "~/files", "--target", server.path("target"), "--paper-key", server.path("key"), "--to", spare.path("drill"))
+	spare.run(exitOK, "restore", "~/files", "--target", server.path("target"), "--paper-key", server.path("key"),
+		"--to", spare.path("drill"))
 	spare.hasFile("drill/files/notes", "one")
 	spare.lacksFile(".config/coffer/coffer.toml")
 	if after := server.Sh("find target -type f -exec sha256sum {} + | sort"); after != before {

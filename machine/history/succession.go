@@ -25,7 +25,7 @@ import (
 type Unrestored struct {
 	choose.Gap
 	Target  string             // that has the backup
-	Forked  bool               // it is not from a predecessor, but from a clone or an earlier state of this machine, or from an attacker
+	Forked  bool               // it is really from a clone or an earlier state of this machine, or from an attacker
 	Clean   *snapshot.Snapshot // if it has a ransomware alert, the target's last backup before that; may be nil
 	Running bool               // the predecessor made it after this machine had replaced it
 }
@@ -88,8 +88,11 @@ func inheritedSources(m *machine.Machine, self *snapshot.Snapshot, all []*snapsh
 
 // beforeAlert returns the last complete snapshot in l from before the attack that s reports, or nil.
 func (l *Listing) beforeAlert(s *snapshot.Snapshot) *snapshot.Snapshot {
+	if s.Alert == nil {
+		return nil
+	}
 	for _, b := range slices.Backward(l.Backups) {
-		if s.Alert != nil && b.History == s.History && b.Source == s.Source && !b.Incomplete && !b.Order().After(s.Alert.BeforeOrder) {
+		if b.History == s.History && b.Source == s.Source && !b.Incomplete && !b.Order().After(s.Alert.BeforeOrder) {
 			return b
 		}
 	}
@@ -226,7 +229,9 @@ func (r *Restored) hasAllOf(p Part, o RestoreOptions) bool {
 	if o.Missing && slices.ContainsFunc(r.Before.Withheld.Paths, belongs) {
 		return false
 	}
-	return !slices.ContainsFunc(r.Failed, func(f report.FileError) bool { return f.Cause != report.CauseNeverSaved && belongs(f.Path) })
+	return !slices.ContainsFunc(r.Failed, func(f report.FileError) bool {
+		return f.Cause != report.CauseNeverSaved && belongs(f.Path)
+	})
 }
 
 // inherits reports whether a restore puts the files of a predecessor in place with p.

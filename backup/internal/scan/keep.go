@@ -16,9 +16,9 @@ import (
 // missing mount would look like a deletion, and the retention policy would eventually remove the last copies.
 
 var (
-	errUnmounted   = errhint.Reword(report.ErrNotMounted, "is no longer a mount point, so the files of its disk cannot be backed up")
+	errUnmounted   = errhint.Reword(report.ErrNotMounted, "is no longer a mount point, so its disk is not backed up")
 	errUnreachable = errhint.Reword(report.ErrNotMounted, "cannot be mounted: its server or disk may be offline")
-	errMountGone   = errhint.Reword(report.ErrNotMounted, "was a mount point and has disappeared, so the files of its disk cannot be backed up")
+	errMountGone   = errhint.Reword(report.ErrNotMounted, "was a mount point and has disappeared, so its disk is not backed up")
 )
 
 // keepContent replaces e, the entry of an unreadable file, with the file's entry from the previous snapshot. If there
