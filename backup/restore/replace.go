@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 
 	"coffer/backup/osfs"
@@ -407,4 +408,10 @@ func (r *restorer) markOwn(path string, mark int) {
 	if r.own[key] != ownItself {
 		r.own[key] = mark
 	}
+}
+
+// isTempName reports whether name has the exact form of a result of [tempName], rather than just its prefix.
+func isTempName(name string) bool {
+	digits, ok := strings.CutPrefix(name, tree.TemporaryPrefix)
+	return ok && len(digits) == 16 && strings.Trim(digits, "0123456789abcdef") == ""
 }

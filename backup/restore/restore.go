@@ -524,7 +524,7 @@ func (r *restorer) planChildren(ctx context.Context, d *outDir, e *tree.Entry, r
 func (r *restorer) skips(rel string, isDir bool) bool {
 	// A backup has saved the fragment that an interrupted restore left. It would take the place of the temporary file
 	// that this restore is writing, and end up under the name of the complete file.
-	if !isDir && tree.IsTemporary(rel[strings.LastIndexByte(rel, '/')+1:]) {
+	if !isDir && isTempName(rel[strings.LastIndexByte(rel, '/')+1:]) {
 		return true
 	}
 	return r.rules.Match(rel, isDir) || (r.options.Skip != nil && r.options.Skip(rel, isDir))

@@ -380,8 +380,8 @@ func TestLyingServer(t *testing.T) {
 	}
 	nothing := func(upstream.Info) error { return nil }
 	var sorted []string
-	for i := range 200 {
-		sorted = append(sorted, fmt.Sprint("pre/fix-", 100+i))
+	for i := range 1000 {
+		sorted = append(sorted, fmt.Sprint("pre/fix-", 1000+i))
 	}
 	for _, keys := range [][]string{append(sorted, "pre/fix-000"), {"pre/fix-a", "pre/fix-a"}, {"other"}} {
 		w.reset(listing(keys...), nil)

@@ -44,7 +44,9 @@ type pace struct {
 func (p *pace) noteTiny(took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.latency == 0 || took < p.latency {
+
+	// Such a request has probably been repeated during an outage.
+	if took < longestUpload && (p.latency == 0 || took < p.latency) {
 		p.latency = took
 	}
 }

@@ -134,7 +134,7 @@ func TestSlowUplink(t *testing.T) {
 		if took := time.Since(began); took > 2*backlogTime || u.longest > 2*backlogTime {
 			t.Errorf("finishing took %v, and the longest request %v", took, u.longest)
 		}
-		if u.indexes < len(u.packs)/2 {
+		if u.indexes < len(u.packs)/uploads {
 			t.Errorf("%d index objects for %d packs", u.indexes, len(u.packs))
 		}
 		for _, size := range u.packs[:len(u.packs)-uploads] {

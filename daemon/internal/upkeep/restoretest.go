@@ -24,6 +24,7 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/restore"
 	"coffer/backup/snapshot"
+	"coffer/backup/tree"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/human"
@@ -268,7 +269,7 @@ func randomFile(ctx context.Context, repo *backup.Repo, s *snapshot.Snapshot) (s
 	for {
 		all, err := repo.List(ctx, s, name)
 		all = slices.DeleteFunc(all, func(e *snapshot.Child) bool {
-			return e.Missing || (e.Type != "file" && !e.Dir())
+			return e.Missing || tree.IsTemporary(e.Name) || (e.Type != "file" && !e.Dir())
 		})
 		if len(all) == 0 {
 			return sample{}, false, err
