@@ -257,7 +257,7 @@ bench-phone: ## the memory use of an app's backup of 2 GB, the upload for 100 ne
 	go test -count=1 -timeout 0 -v -run '^TestNightsAreCheap$$' ./appbackup -args -phone.nights $(ARGS)
 
 .PHONY: bench-vault
-bench-vault: ## recoveries, guesses, an app with 100,000 users, and a start with a million accounts (ARGS="-users 5000")
+bench-vault: ## recoveries, guesses, an app with 100,000 users, 200,000 abandoned accounts, and a start with a million accounts (ARGS="-users 5000")
 	@.ci/need softhsm2
 	go run ./test/bench/vault $(ARGS)
 	go test -count=1 -tags exhaustive -timeout 20m -v -run TestManyAccounts ./vault/internal/ledger

@@ -32,7 +32,9 @@ const exportedLedger = "ledger.exported"
 
 // movedFiles are the files of a server, in the order of the archive. The ledger precedes the keys, so that a partial
 // import is recognized by [wasExported].
-var movedFiles = []string{"server.json", exportedLedger, "identity", "pin", "token", "gossip", "keys", "log"}
+var movedFiles = []string{
+	"server.json", exportedLedger, "identity", "pin", "token", "gossip", "keys", "log", "unordered",
+}
 
 var errExported = hinted(errors.New("this server was exported, or its import is incomplete, so it must not run here"),
 	"repeat the export, or erase this copy once the server runs elsewhere: sudo coffer-vault down")

@@ -52,4 +52,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "today's Raft log on {{ $labels.instance }} is three quarters full"
-          action: "look for abusive accounts; a full log allows one guess an hour until midnight UTC"
+          action: "look for abusive accounts; once the spare log is full too, users get one guess an hour until midnight UTC"

@@ -2,10 +2,21 @@ package node
 
 import (
 	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
 	"maps"
+	"os"
+	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"coffer/internal/durable"
+	"coffer/internal/sleep"
 	"coffer/vault/protocol"
 )
 
@@ -17,12 +28,16 @@ import (
 const aloneEvery = time.Hour
 
 // alone tracks the guesses that this server counted without the Raft log.
+//
+// Until the log has them, their account is marked by an empty file. If a restart or a new day made the server forget
+// them, it could collect one in each of many short outages.
 type alone struct {
-	started time.Time // the server has forgotten what it did before
+	started time.Time     // the server has forgotten what it did before
+	dir     string        // of the marks, which are named after the account's ID in hex
+	wake    chan struct{} // tells runResubmission that there is a new mark
 
-	mu        sync.Mutex
-	counted   map[budgetID]time.Time                    // only of the last hour
-	proposals map[protocol.AccountID]context.CancelFunc // ends the last proposal for each account
+	mu      sync.Mutex             // also held to add or remove a mark
+	counted map[budgetID]time.Time // only of the last hour
 }
 
 // budgetID identifies a set of guesses that count against the same limit of ten.
@@ -33,9 +48,8 @@ type budgetID struct {
 }
 
 // countLocally counts a password guess in this server's ledger alone, as a fallback when Raft has failed to commit
-// it. This is allowed once an hour for each account, and further guesses are refused with [protocol.Slow]. entry is
-// the guess encoded as a Raft log entry.
-func (n *Node) countLocally(g *protocol.Guess, entry []byte) error {
+// it. This is allowed once an hour for each account, and further guesses are refused with [protocol.Slow].
+func (n *Node) countLocally(g *protocol.Guess) error {
 	n.alone.mu.Lock()
 	defer n.alone.mu.Unlock()
 
@@ -44,8 +58,7 @@ func (n *Node) countLocally(g *protocol.Guess, entry []byte) error {
 		return nil
 	}
 
-	// Without kinds, Parts returns only the counted guesses.
-	before, err := n.ledger.Parts(g.Account)
+	before, err := n.ledger.Parts(g.Account, protocol.KindCard)
 	if err != nil {
 		return err
 	}
@@ -56,34 +69,100 @@ func (n *Node) countLocally(g *protocol.Guess, entry []byte) error {
 		return &protocol.Refusal{Reason: protocol.Slow, Seconds: uint32(wait/time.Second) + 1}
 	}
 
+	if err := n.alone.mark(g.Account); err != nil {
+		return fmt.Errorf("marking an account: %w", err)
+	}
 	n.alone.counted[budget] = now
-	if err := n.apply([][]byte{entry}); err != nil {
+	if err := n.ledger.Apply([]*protocol.Puts{{Owner: before.Owner, Guesses: []protocol.Guess{*g}}}); err != nil {
 		return err
 	}
-	return n.proposeLocalCounts(g.Account)
+
+	select {
+	case n.alone.wake <- struct{}{}:
+	default:
+	}
+	return nil
 }
 
-// proposeLocalCounts replicates an account's password guesses in the background, after one was counted without Raft. If
-// the Raft log stops before committing them, [Node.proposeCounted] adds them to the next log. The caller must hold
-// n.alone.mu.
-func (n *Node) proposeLocalCounts(account protocol.AccountID) error {
-	log := n.log.Load()
-	if log == nil {
-		return nil
+// maxResubmitting limits the accounts that [Node.runResubmission] handles at once.
+const maxResubmitting = 64
+
+// runResubmission submits the guesses of the marked accounts to the log, until ctx is done.
+func (n *Node) runResubmission(ctx context.Context, log *dailyLog) {
+	for sleep.For(ctx, pollEvery) {
+		accounts, err := n.alone.marked()
+		if err != nil {
+			n.stop(fmt.Errorf("listing the accounts with unordered guesses: %w", err))
+			return
+		}
+		if len(accounts) == 0 {
+			select {
+			case <-n.alone.wake:
+			case <-ctx.Done():
+			}
+		}
+
+		var all errgroup.Group
+		all.SetLimit(maxResubmitting)
+		for _, account := range accounts {
+			if ctx.Err() != nil {
+				break
+			}
+			all.Go(func() error { return n.resubmit(ctx, log, account) })
+		}
+		if err := all.Wait(); err != nil {
+			n.stop(err)
+			return
+		}
 	}
-	counted, err := n.ledger.Parts(account, protocol.KindCard, protocol.KindReset)
+}
+
+// resubmit tries to submit an account's guesses to the log, and removes its mark if that has worked. It returns an
+// error only if the disk fails.
+func (n *Node) resubmit(ctx context.Context, log *dailyLog, account protocol.AccountID) error {
+	ctx, cancel := context.WithTimeout(ctx, orderTime)
+	defer cancel()
+	ordered, err := n.submit(ctx, log, account, nil)
 	if err != nil {
-		return err
+		return nil //nolint:nilerr // the mark stays, so runResubmission tries again
 	}
 
-	// Cancel the account's previous proposal, or thousands would pile up while the log is blocked.
-	if cancel := n.alone.proposals[account]; cancel != nil {
-		cancel()
+	// Another guess may have been counted locally in the meantime.
+	n.alone.mu.Lock()
+	defer n.alone.mu.Unlock()
+	counted, err := n.ledger.Parts(account)
+	if err != nil || !slices.Equal(counted.Guesses, ordered) {
+		return err
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	n.alone.proposals[account] = cancel
-	go log.Propose(ctx, protocol.Encode(counted))
-	return nil
+	return os.Remove(n.alone.markPath(account))
+}
+
+func (a *alone) markPath(account protocol.AccountID) string {
+	return filepath.Join(a.dir, hex.EncodeToString(account[:]))
+}
+
+func (a *alone) mark(account protocol.AccountID) error {
+	if err := durable.MkdirAll(a.dir, 0o700); err != nil {
+		return err
+	}
+	if err := os.WriteFile(a.markPath(account), nil, 0o600); err != nil {
+		return err
+	}
+	return durable.SyncDir(a.dir)
+}
+
+// marked returns the accounts that have a mark.
+func (a *alone) marked() (accounts []protocol.AccountID, err error) {
+	files, err := os.ReadDir(a.dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, file := range files {
+		if id, err := hex.DecodeString(file.Name()); err == nil && len(id) == len(protocol.AccountID{}) {
+			accounts = append(accounts, protocol.AccountID(id))
+		}
+	}
+	return accounts, err
 }
 
 // timeToWait rate-limits the password guesses that are counted without Raft, returning the delay until the next is

@@ -51,7 +51,7 @@ func TestBlockedLogCollectsNoProposals(t *testing.T) {
 	testuser.Retry(t, "the end of the older proposals", func() error {
 		var stacks bytes.Buffer
 		err := pprof.Lookup("goroutine").WriteTo(&stacks, 2)
-		if n := strings.Count(stacks.String(), "proposeLocalCounts in goroutine"); n != 1 {
+		if n := strings.Count(stacks.String(), "node.(*Node).submit("); n != 1 {
 			return errors.Join(err, fmt.Errorf("%d proposals wait", n))
 		}
 		return err

@@ -49,6 +49,7 @@ func measureApp(t *testing.T, users, sample int, allKeys bool) {
 	protocol.CardMemory = 64
 	ctx := t.Context()
 	a := newApp(t, users)
+	defer a.stop()
 
 	a.measure("users filled in", users-sample, func(i int) error {
 		guesses := i%guessEvery == 0
@@ -76,7 +77,7 @@ func measureApp(t *testing.T, users, sample int, allKeys bool) {
 				"log_bytes")/(1<<20))
 	}
 
-	a.measureStarts()
+	a.startNewDay()
 	testuser.Retry(t, "a recovery after the starts", func() error { return a.recover(ctx, cards[0], keys[0]) })
 }
 
@@ -143,8 +144,8 @@ func (a *app) metric(server int, name string) (value float64) {
 	return value
 }
 
-// measure calls f for n users, and prints the rate and the CPU time.
-func (a *app) measure(what string, n int, f func(int) error) {
+// measure calls f for n users, and prints the rate and the CPU time. It returns the calls per second.
+func (a *app) measure(what string, n int, f func(int) error) float64 {
 	began := time.Now()
 	all, own := a.cpu().Seconds(), bench.OwnCPU()
 	testfiles.Must(a.t, each(n, appClients, f))
@@ -154,6 +155,7 @@ func (a *app) measure(what string, n int, f func(int) error) {
 	server := (a.cpu().Seconds() - all - clients) / float64(len(a.processes))
 	fmt.Printf("%d %s in %.0f s: %.0f/s; each takes %.2f ms of processor time on a server, and %.2f ms on the client\n",
 		n, what, took, float64(n)/took, 1000*server/float64(n), 1000*clients/float64(n))
+	return float64(n) / took
 }
 
 func (a *app) ticket(_ context.Context, vault protocol.VaultID, owner protocol.PublicKey) ([]byte, error) {
@@ -198,10 +200,7 @@ func (a *app) fill(ctx context.Context, keys, guess bool) error {
 	number := protocol.NextNumber(time.Now(), 0)
 	_, element := ppss.GenerateKey()
 
-	record := &protocol.Record{
-		Version: protocol.RecordVersion, Membership: a.group.Membership,
-		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
-	}
+	record := a.newRecord()
 	for i, s := range a.servers {
 		key := protocol.KeyAnswer{Public: element}
 		if keys {
@@ -240,6 +239,14 @@ func (a *app) fill(ctx context.Context, keys, guess bool) error {
 	return a.call(ctx, 0, protocol.PathGuess, signed, new(protocol.Evaluation))
 }
 
+// newRecord returns a record without shares.
+func (a *app) newRecord() *protocol.Record {
+	return &protocol.Record{
+		Version: protocol.RecordVersion, Membership: a.group.Membership,
+		Time: 1, Memory: 64, Threads: 1, Envelope: make([]byte, ppss.EnvelopeSize),
+	}
+}
+
 func newKey() ed25519.PrivateKey {
 	seed := make([]byte, ed25519.SeedSize)
 	rand.Read(seed)
@@ -250,13 +257,27 @@ func (a *app) call(ctx context.Context, server int, path string, request, answer
 	return protocol.Call(ctx, a.links[server], a.servers[server].Address, path, request, answer)
 }
 
-// measureStarts stops all servers, and starts them one after the other. They begin without a log, as on a new day.
-func (a *app) measureStarts() {
-	for i, m := range a.machines {
-		a.processes[i].Stop()
+func (a *app) stop() {
+	for _, p := range a.processes {
+		p.Stop()
+	}
+}
+
+// startNewDay restarts all servers without a log, and prints the size of the new one.
+func (a *app) startNewDay() {
+	a.stop()
+	for _, m := range a.machines {
 		testfiles.Must(a.t, os.RemoveAll(m.Path("server", "log")))
 	}
+	a.start()
 
+	testuser.Eventually(a.t, "the new log has a leader", func() bool { return a.metric(0, "has_leader") == 1 })
+	time.Sleep(5 * time.Second)
+	fmt.Printf("a new day begins with a log of %.0f bytes\n", a.metric(0, "log_bytes"))
+}
+
+// start starts the servers one after the other, and prints what that costs.
+func (a *app) start() {
 	for i, m := range a.machines {
 		began := time.Now()
 		a.processes[i] = startServer(m)
@@ -268,16 +289,4 @@ func (a *app) measureStarts() {
 		fmt.Printf("server %d starts in %.1f s, with %.1f s of processor time and %.0f MiB\n",
 			i+1, time.Since(began).Seconds(), used.CPU, used.Peak)
 	}
-
-	// Each server adds its uncleared guesses again. This is over when the log stops growing.
-	before := -1.0
-	testuser.Eventually(a.t, "the log of the new day is complete", func() bool {
-		time.Sleep(5 * time.Second)
-		size := a.metric(0, "log_bytes")
-		complete := size == before && a.metric(0, "has_leader") == 1
-		before = size
-		return complete
-	})
-	fmt.Printf("a new day begins with a log of %.2f MiB, if one of %d users has an uncleared guess\n",
-		before/(1<<20), guessEvery)
 }

@@ -4,7 +4,7 @@
 // many guesses a second the servers answer. Recoveries use SoftHSM tokens. Guesses use keys in memory, because SoftHSM
 // can only evaluate about a thousand guesses a second. TestManyAccounts in package ledger measures a million accounts.
 //
-// Then it fills three coffer-vault processes with the users of an app; see [measureApp].
+// Then it fills three coffer-vault processes with the users of an app; see [measureApp] and [measureAbandoned].
 package main
 
 import (
@@ -39,12 +39,13 @@ func main() {
 	}
 	accounts := flag.Int("accounts", 250, "accounts to guess at, at most 250; each gets nine guesses")
 	clients := flag.Int("clients", 128, "guesses at the same time")
-	users := flag.Int("users", 100_000, "users of the app")
+	users := flag.Int("users", 100_000, "users of the app; 0 skips them")
+	abandoned := flag.Int("abandoned", 200_000, "accounts without guesses left, in another vault; 0 skips them")
 	sample := flag.Int("sample", 500, "users of the app who sign up and recover with the real client")
 	allKeys := flag.Bool("all-keys", false, "make keys for all users of the app, not only for those who guess")
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	bench.Main(os.TempDir(), func(t *testing.T) {
-		if *sample < 1 || *sample >= *users {
+		if *sample < 1 || *users > 0 && *sample >= *users {
 			t.Fatal("-sample must be at least 1, and less than -users")
 		}
 
@@ -54,7 +55,12 @@ func main() {
 			return v.guesses(t.Context(), *accounts, *clients)
 		})
 		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 1500)
-		measureApp(t, *users, *sample, *allKeys)
+		if *users > 0 {
+			measureApp(t, *users, *sample, *allKeys)
+		}
+		if *abandoned > 0 {
+			measureAbandoned(t, *abandoned, *sample)
+		}
 	})
 }
 

@@ -8,7 +8,7 @@ import (
 	"coffer/vault/protocol"
 )
 
-// Placement says where the shares of a record are. It serves only to warn operators, and has no effect on guesses.
+// Placement says where the shares of a record are. It has no effect on which guesses a ledger accepts.
 type Placement struct {
 	Servers   [ppss.MaxNodes]protocol.ServerID // followed by zeros
 	Threshold int
@@ -49,6 +49,17 @@ func (l *Ledger) Placements(visit func(p Placement, records uint64)) {
 	for placement, records := range l.placements {
 		visit(placement.Value(), records)
 	}
+}
+
+// Placement returns the placement of an account's record, or zero if there is none.
+func (l *Ledger) Placement(id protocol.AccountID) Placement {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	a := l.accounts[id]
+	if a == nil || a.placement == (placementHandle{}) {
+		return Placement{}
+	}
+	return a.placement.Value()
 }
 
 // PlacedOn returns the accounts whose records have a share on a server.

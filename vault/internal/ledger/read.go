@@ -3,6 +3,7 @@ package ledger
 import (
 	"context"
 	"hash/maphash"
+	"slices"
 
 	"coffer/vault/protocol"
 )
@@ -113,14 +114,13 @@ func (l *Ledger) Accounts() int {
 	return len(l.accounts)
 }
 
-// Guessed returns the accounts with counted guesses.
-func (l *Ledger) Guessed() (all []protocol.AccountID) {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	for id, a := range l.accounts {
-		if len(a.Guesses) > 0 {
-			all = append(all, id)
-		}
+// Covers reports whether the ledger has counted all guesses in p, and has each of its parts or a newer one.
+func (l *Ledger) Covers(p *protocol.Puts) bool {
+	// An unknown account has no parts and no guesses.
+	account, _ := l.account(p.Owner.AccountID())
+	isNewer := func(part protocol.Part) bool {
+		return part.Kind < protocol.Kinds && part.Number > account.Numbers[part.Kind]
 	}
-	return all
+	isUncounted := func(g protocol.Guess) bool { return !account.isCounted(&g) }
+	return !slices.ContainsFunc(p.Parts, isNewer) && !slices.ContainsFunc(p.Guesses, isUncounted)
 }

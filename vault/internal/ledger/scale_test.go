@@ -15,7 +15,8 @@ import (
 	"coffer/vault/protocol"
 )
 
-// TestManyAccounts starts a server with a million accounts. It must answer within 30 seconds, and use at most 600 MiB.
+// TestManyAccounts starts a server with a million accounts. It must use at most 600 MiB. The time is only logged, for
+// "make bench-vault".
 func TestManyAccounts(t *testing.T) {
 	need.Slow(t)
 	accounts := exhaustive.Rounds(20_000, 1_000_000)
@@ -78,8 +79,8 @@ func start(t *testing.T, dir string, accounts int) {
 	used := bench.Used(server)
 	t.Logf("%d accounts: the server answers after %v, with %.1f s of processor time and %.0f MiB",
 		accounts, time.Since(begin).Round(time.Millisecond), used.CPU, used.Peak)
-	if used.CPU > 30 || used.Peak > 600 { // on a busy machine, the time says nothing
-		t.Error("this is too much")
+	if used.Peak > 600 {
+		t.Error("this is too much memory")
 	}
 }
 

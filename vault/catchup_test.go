@@ -1,0 +1,193 @@
+package vault_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"coffer/raftstore"
+	"coffer/test/need"
+	"coffer/test/testuser"
+	"coffer/test/testvault"
+	"coffer/vault/protocol"
+)
+
+// counts waits until a server has counted n guesses with Anna's card.
+func (w *world) counts(s *testvault.Server, n int) {
+	w.t.Helper()
+	w.eventually("the server counts the guesses", func() error {
+		if got := len(w.account(s, w.card).State.Guesses); got != n {
+			return fmt.Errorf("it has %d, want %d", got, n)
+		}
+		return nil
+	})
+}
+
+// The attacker talks only to the server that has missed the earlier guesses, and gives it all the new ones at once.
+func TestGuessesThroughUninformedServer(t *testing.T) {
+	need.Slow(t)
+	w := newWorld(t, 3)
+	anna, ben, cleo := w.Servers[0], w.Servers[1], w.Servers[2]
+	cleo.Stop()
+	if useful := w.steal(w.card, 6, 2, anna, ben); useful != 6 {
+		t.Fatalf("the attacker got %d of the first six guesses", useful)
+	}
+
+	anna.Stop()
+	w.Wait(day)
+	cleo.Start()
+	w.leader(ben, cleo)
+	if answered := w.steal(w.card, 10, 1, cleo); answered != 4 {
+		t.Errorf("the server has answered %d more guesses, want 4", answered)
+	}
+}
+
+// leader waits until the servers have a log with a leader.
+func (w *world) leader(servers ...*testvault.Server) {
+	w.t.Helper()
+	for _, s := range servers {
+		testuser.Eventually(w.t, "the log has a leader", func() bool { return s.Status().Leader })
+	}
+}
+
+// A new log does not repeat the guesses of an account until somebody tries that account again.
+func TestAbandonedAccountCostsNothing(t *testing.T) {
+	need.Slow(t)
+	w := newWorld(t, 3)
+	other := w.register(w.Laptops[1], "right")
+	absent := w.Servers[2]
+	absent.Stop()
+	w.steal(w.card, 3, 2, w.Servers[0], w.Servers[1])
+	w.settled()
+
+	// Guesses at another account show that the new log has reached all servers.
+	w.Wait(day)
+	absent.Start()
+	if useful := w.steal(other, 2, 3, w.Servers...); useful != 2 {
+		t.Fatalf("%d of two guesses were answered", useful)
+	}
+	if replayed := w.account(absent, w.card).State.Guesses; len(replayed) > 0 {
+		t.Errorf("the new log has repeated %d guesses", len(replayed))
+	}
+
+	w.steal(w.card, 1, 1, w.Servers[0])
+	w.counts(absent, 4)
+}
+
+// settled waits until no server has a guess left that it must add to the log.
+func (w *world) settled() {
+	w.t.Helper()
+	for _, s := range w.Servers {
+		testuser.Eventually(w.t, "the server has no unordered guess", func() bool {
+			marks, _ := os.ReadDir(filepath.Join(s.Dir, "unordered"))
+			return len(marks) == 0
+		})
+	}
+}
+
+// Each server counts a guess of its own, and restarts on the next day. Nobody tries the account in the new log.
+func TestLocalGuessesOutliveTheirLog(t *testing.T) {
+	need.Slow(t)
+	w := newImpatientWorld(t)
+	w.blockLog()
+	w.guessApart(1)
+	for _, s := range w.Servers {
+		s.Stop()
+		s.Fault.Store(nil)
+	}
+
+	w.Wait(day)
+	for _, s := range w.Servers {
+		s.Start()
+	}
+	for _, s := range w.Servers {
+		w.counts(s, 3)
+	}
+	w.settled()
+}
+
+// A server that has missed nine guesses must learn them after its first local guess, or each short outage would give
+// it another one.
+func TestLocalGuessTeachesServer(t *testing.T) {
+	need.Slow(t)
+	w := newImpatientWorld(t)
+	absent := w.Servers[2]
+	absent.Stop()
+	for _, s := range w.Servers[:2] {
+		s.Stop()
+		s.OrderTime = time.Minute
+		s.Start()
+	}
+	w.steal(w.card, 9, 2, w.Servers[0], w.Servers[1])
+
+	w.Wait(day)
+	w.blockLog()
+	absent.Start()
+	w.must(w.guessOnce(absent))
+	w.mendLog()
+	w.counts(absent, 10)
+}
+
+// Anna's server has missed six guesses, and forms a majority with a new server that knows nothing of them either.
+func TestNewServerCannotVouchForGuesses(t *testing.T) {
+	need.Slow(t)
+	w := newWorld(t, 3)
+	anna, ben := w.Servers[0], w.Servers[1]
+	anna.Stop()
+	w.steal(w.card, 6, 2, ben, w.Servers[2])
+	w.settled()
+
+	w.Wait(day)
+	anna.OrderTime = time.Second
+	anna.Start()
+	fresh := w.Replace(2)
+	w.eventually("the new server is known", func() error {
+		w.check(w.Laptops[2])
+		if anna.Coverage().Former == 0 {
+			return os.ErrNotExist
+		}
+		return nil
+	})
+	ben.Stop()
+	w.leader(anna, fresh)
+
+	w.must(w.guessOnce(anna))
+	if err := w.guessOnce(anna); !refused(err, protocol.Slow) {
+		t.Errorf("a second guess without Ben's server: %v", err)
+	}
+	ben.Start()
+	w.counts(anna, 7)
+}
+
+// Two of the three logs are full, as 1.0.0-rc.2 leaves them in a vault with many abandoned accounts.
+func TestSpareLog(t *testing.T) {
+	need.Slow(t)
+	w := newWorld(t, 3)
+	w.leader(w.Servers...)
+	for _, s := range w.Servers[:2] {
+		s.Stop()
+		logs, err := filepath.Glob(filepath.Join(s.Dir, "log", "*"))
+		w.must(err)
+		for _, log := range logs {
+			w.must(os.Truncate(log, raftstore.MaxSize))
+		}
+	}
+	w.Servers[0].Start()
+	w.Servers[1].Start()
+
+	// The servers stay in the spare log after a restart, and only the log can bring them the guesses.
+	for round := range 2 {
+		if answered := w.steal(w.card, 3, 1, w.Servers[0]); answered != 3 {
+			t.Fatalf("%d of three guesses were answered", answered)
+		}
+		for _, s := range w.Servers {
+			w.counts(s, 3*(round+1))
+		}
+		for _, s := range w.Servers {
+			s.Stop()
+			s.Start()
+		}
+	}
+}

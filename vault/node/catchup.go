@@ -1,0 +1,175 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"coffer/internal/sleep"
+	"coffer/raftstore"
+	"coffer/vault/internal/ledger"
+	"coffer/vault/protocol"
+)
+
+// A server that was offline has missed the guesses of that day's log. If it counted new ones instead, an attacker could
+// give each pair of three servers five different guesses. Every new guess is therefore preceded in the log by the
+// earlier guesses of its account. An account that nobody tries adds nothing to the log.
+
+// submit adds an account's earlier guesses to the log, followed by the new guess g, which may be nil. It waits until
+// this server has applied them, and returns the guesses of its last entry.
+func (n *Node) submit(
+	ctx context.Context, log *dailyLog, account protocol.AccountID, g *protocol.Guess,
+) ([]protocol.Guess, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(log.ctx, cancel)()
+
+	// Once the log has a leader, a majority has left the previous log, which can therefore order no further guess.
+	for !log.Status().Leader {
+		if !sleep.For(ctx, pollEvery) {
+			return nil, ctx.Err()
+		}
+	}
+	if err := n.submitReports(ctx, log, account); err != nil {
+		return nil, err
+	}
+
+	// The card and the reset are for servers that have missed them.
+	own, err := n.ledger.Parts(account, protocol.KindCard, protocol.KindReset)
+	if err != nil {
+		return nil, err
+	}
+	if g != nil {
+		own.Guesses = append(slices.Clip(own.Guesses), *g)
+	}
+	return own.Guesses, log.Propose(ctx, protocol.Encode(own))
+}
+
+// submitReports adds what a quorum of the other servers knows about an account to the log, unless this server knows
+// it too. Reports need no verification here, because each ledger verifies the entries.
+func (n *Node) submitReports(ctx context.Context, log *dailyLog, account protocol.AccountID) error {
+	reports, err := n.askQuorum(ctx, log, account)
+	if err != nil {
+		return err
+	}
+
+	for _, report := range reports {
+		if n.ledger.Covers(report) {
+			continue
+		}
+		if err := log.Propose(ctx, protocol.Encode(report)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// askQuorum returns the reports of other servers as soon as they form a quorum with this one; see [isQuorum].
+func (n *Node) askQuorum(ctx context.Context, log *dailyLog, account protocol.AccountID) ([]*protocol.Puts, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	type answer struct {
+		server protocol.ServerID
+		report *protocol.Puts
+	}
+	answers := make(chan answer, len(log.links))
+	for id, link := range log.links {
+		go func() {
+			for {
+				// Canceling the request to a slower server would close its connection.
+				report, err := readReport(context.WithoutCancel(ctx), link, n.addressOf(id), account)
+				if err == nil {
+					answers <- answer{id, report}
+					return
+				}
+				if !sleep.For(ctx, askAgainAfter) {
+					return
+				}
+			}
+		}()
+	}
+
+	var reports []*protocol.Puts
+	answered := []protocol.ServerID{n.id}
+	for !isQuorum(answered, log.members, n.ledger.Placement(account)) {
+		select {
+		case a := <-answers:
+			answered = append(answered, a.server)
+			reports = append(reports, a.report)
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+	return reports, nil
+}
+
+// askAgainAfter is the pause between two attempts to read an account from another server.
+const askAgainAfter = 500 * time.Millisecond
+
+// isQuorum reports whether the members that have answered know every guess that has tested a password. They must be a
+// majority, and must leave out fewer of the record's servers than the threshold. Former servers cannot be asked, so
+// all remaining ones are enough, too: they are then too few to test another password.
+func isQuorum(answered, members []protocol.ServerID, record ledger.Placement) bool {
+	silent, silentMembers := 0, 0
+	for _, holder := range record.Servers {
+		if holder == (protocol.ServerID{}) || slices.Contains(answered, holder) {
+			continue
+		}
+		silent++
+		if slices.Contains(members, holder) {
+			silentMembers++
+		}
+	}
+	return 2*len(answered) > len(members) && (silent < record.Threshold || silentMembers == 0)
+}
+
+// readReport returns a log entry with the card, the reset and the guesses that the server at address claims to have
+// for an account. The entry is empty if the server does not know the account.
+func readReport(
+	ctx context.Context, link *http.Client, address string, account protocol.AccountID,
+) (*protocol.Puts, error) {
+	var contents protocol.Contents
+	err := protocol.Call(ctx, link, address, protocol.PathRead, &protocol.Read{Account: account}, &contents)
+	if refusal, ok := errors.AsType[*protocol.Refusal](err); ok && refusal.Reason == protocol.Unknown {
+		return new(protocol.Puts), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	report := &protocol.Puts{Owner: contents.Owner, Guesses: contents.State.Guesses}
+	for _, part := range contents.Parts {
+		if part.Kind == protocol.KindCard || part.Kind == protocol.KindReset {
+			report.Parts = append(report.Parts, part)
+		}
+	}
+	if report.Owner.AccountID() != account || len(protocol.Encode(report)) > raftstore.MaxCommand {
+		return nil, errors.New("the server's report is invalid")
+	}
+	return report, nil
+}
+
+// maxLinkConnections limits the connections over which a server reads accounts from another one.
+const maxLinkConnections = 4
+
+// newLinks returns a client for each member other than this server. They keep their connections, because a handshake
+// costs far more than reading an account.
+func (n *Node) newLinks(members []protocol.ServerID) map[protocol.ServerID]*http.Client {
+	links := make(map[protocol.ServerID]*http.Client)
+	for _, id := range members {
+		if id == n.id {
+			continue
+		}
+		links[id] = &http.Client{Timeout: orderTime, Transport: &http.Transport{
+			TLSClientConfig:     protocol.ServerTLS(&id),
+			TLSHandshakeTimeout: orderTime,
+			MaxConnsPerHost:     maxLinkConnections,
+			MaxIdleConnsPerHost: maxLinkConnections,
+			IdleConnTimeout:     time.Minute,
+		}}
+	}
+	return links
+}
