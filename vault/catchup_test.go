@@ -2,6 +2,7 @@ package vault_test
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"testing"
@@ -42,6 +43,33 @@ func TestGuessesThroughUninformedServer(t *testing.T) {
 	if answered := w.steal(w.card, 10, 1, cleo); answered != 4 {
 		t.Errorf("the server has answered %d more guesses, want 4", answered)
 	}
+}
+
+// Only Anna's server knows six guesses, as if it alone had applied the end of a log. It is the last one to answer.
+func TestSlowServerIsHeard(t *testing.T) {
+	need.Slow(t)
+	w := newWorld(t, 3)
+	anna, ben := w.Servers[0], w.Servers[1]
+	account := w.account(anna, w.card)
+	p := &protocol.Puts{Owner: account.Owner}
+	for range 6 {
+		g := protocol.NewGuess(protocol.CardKey(w.card.Code), p.Owner.AccountID(), account.State.Numbers.At(), element())
+		p.Guesses = append(p.Guesses, *g)
+	}
+	p.Sign(w.owner(w.anna))
+	w.must(w.ask(anna, protocol.PathPut, p, new(protocol.State)))
+
+	delay := func(out http.ResponseWriter, r *http.Request, h http.Handler) {
+		if r.URL.Path == protocol.PathRead {
+			time.Sleep(100 * time.Millisecond)
+		}
+		h.ServeHTTP(out, r)
+	}
+	anna.Fault.Store(&delay)
+
+	// On a busy machine, Anna's server can miss its second, so Ben's gets several chances.
+	w.steal(w.card, 4, 1, ben)
+	w.counts(ben, 10)
 }
 
 // leader waits until the servers have a log with a leader.

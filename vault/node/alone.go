@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,6 +18,7 @@ import (
 
 	"coffer/internal/durable"
 	"coffer/internal/sleep"
+	"coffer/raftstore"
 	"coffer/vault/protocol"
 )
 
@@ -84,12 +86,20 @@ func (n *Node) countLocally(g *protocol.Guess) error {
 	return nil
 }
 
-// maxResubmitting limits the accounts that [Node.runResubmission] handles at once.
-const maxResubmitting = 64
+const (
+	// maxResubmitting limits the accounts that [Node.runResubmission] handles at once.
+	maxResubmitting = 64
 
-// runResubmission submits the guesses of the marked accounts to the log, until ctx is done.
+	// resubmitUpTo leaves most of the spare log to new guesses, because an attacker with many accounts could otherwise
+	// prepare enough marks to fill the logs of several days. It is in bytes.
+	resubmitUpTo = raftstore.MaxSize + raftstore.MaxSize/4
+)
+
+// runResubmission submits the guesses of the marked accounts to the log, until ctx is done or the day's logs
+// have reached resubmitUpTo.
 func (n *Node) runResubmission(ctx context.Context, log *dailyLog) {
-	for sleep.For(ctx, pollEvery) {
+	mayContinue := func() bool { return ctx.Err() == nil && log.bytesToday() < resubmitUpTo }
+	for sleep.For(ctx, pollEvery) && mayContinue() {
 		accounts, err := n.alone.marked()
 		if err != nil {
 			n.stop(fmt.Errorf("listing the accounts with unordered guesses: %w", err))
@@ -102,10 +112,13 @@ func (n *Node) runResubmission(ctx context.Context, log *dailyLog) {
 			}
 		}
 
+		// An attacker could choose accounts that always come first.
+		rand.Shuffle(len(accounts), func(i, j int) { accounts[i], accounts[j] = accounts[j], accounts[i] })
+
 		var all errgroup.Group
 		all.SetLimit(maxResubmitting)
 		for _, account := range accounts {
-			if ctx.Err() != nil {
+			if !mayContinue() {
 				break
 			}
 			all.Go(func() error { return n.resubmit(ctx, log, account) })

@@ -26,7 +26,7 @@ func (n *Node) submit(
 	defer cancel()
 	defer context.AfterFunc(log.ctx, cancel)()
 
-	// Once the log has a leader, a majority has left the previous log, which can therefore order no further guess.
+	// Once the log has a leader, a majority has left the members' previous log, which can order no further guess.
 	for !log.Status().Leader {
 		if !sleep.For(ctx, pollEvery) {
 			return nil, ctx.Err()
@@ -66,48 +66,59 @@ func (n *Node) submitReports(ctx context.Context, log *dailyLog, account protoco
 	return nil
 }
 
-// askQuorum returns the reports of other servers as soon as they form a quorum with this one; see [isQuorum].
+// askQuorum asks each other member once, and returns their reports if they form a quorum with this server; see
+// [isQuorum].
 func (n *Node) askQuorum(ctx context.Context, log *dailyLog, account protocol.AccountID) ([]*protocol.Puts, error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-
 	type answer struct {
 		server protocol.ServerID
 		report *protocol.Puts
+		err    error
 	}
 	answers := make(chan answer, len(log.links))
 	for id, link := range log.links {
 		go func() {
-			for {
-				// Canceling the request to a slower server would close its connection.
-				report, err := readReport(context.WithoutCancel(ctx), link, n.addressOf(id), account)
-				if err == nil {
-					answers <- answer{id, report}
-					return
-				}
-				if !sleep.For(ctx, askAgainAfter) {
-					return
-				}
-			}
+			// Canceling the request to a slower server would close its connection.
+			report, err := readReport(context.WithoutCancel(ctx), link, n.addressOf(id), account)
+			answers <- answer{id, report, err}
 		}()
 	}
 
 	var reports []*protocol.Puts
 	answered := []protocol.ServerID{n.id}
-	for !isQuorum(answered, log.members, n.ledger.Placement(account)) {
+	hasQuorum := func() bool { return isQuorum(answered, log.members, n.ledger.Placement(account)) }
+	var late <-chan time.Time
+	for range log.links {
+		if late == nil && hasQuorum() {
+			late = time.After(lateReportTime)
+		}
 		select {
 		case a := <-answers:
-			answered = append(answered, a.server)
-			reports = append(reports, a.report)
+			if a.err == nil {
+				answered = append(answered, a.server)
+				reports = append(reports, a.report)
+			}
+		case <-late:
+			return reports, nil
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
 	}
+
+	if !hasQuorum() {
+		sleep.For(ctx, askAgainAfter)
+		return nil, errors.New("too few servers have answered")
+	}
 	return reports, nil
 }
 
-// askAgainAfter is the pause between two attempts to read an account from another server.
-const askAgainAfter = 500 * time.Millisecond
+const (
+	// lateReportTime is how long a quorum waits for the other members. One of them may know guesses that the quorum
+	// does not, because it alone has applied the last entries of a log, or because another was restored from an old disk.
+	lateReportTime = time.Second
+
+	// askAgainAfter is the pause between two attempts to reach a quorum.
+	askAgainAfter = 500 * time.Millisecond
+)
 
 // isQuorum reports whether the members that have answered know every guess that has tested a password. They must be a
 // majority, and must leave out fewer of the record's servers than the threshold. Former servers cannot be asked, so

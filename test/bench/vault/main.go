@@ -45,7 +45,7 @@ func main() {
 	allKeys := flag.Bool("all-keys", false, "make keys for all users of the app, not only for those who guess")
 	client.Cost = ppss.Argon{Time: 1, Memory: 64, Threads: 1}
 	bench.Main(os.TempDir(), func(t *testing.T) {
-		if *sample < 1 || *users > 0 && *sample >= *users {
+		if *sample < 1 || (*users > 0 && *sample >= *users) {
 			t.Fatal("-sample must be at least 1, and less than -users")
 		}
 
@@ -54,7 +54,9 @@ func main() {
 		guesses := with(t, "memory", func(v *vault) (float64, error) {
 			return v.guesses(t.Context(), *accounts, *clients)
 		})
-		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 1500)
+
+		// About half of the cost of a guess is reading the account from the other servers.
+		bench.Want("guesses/per-s-of-two-cores", guesses, ">=", 700)
 		if *users > 0 {
 			measureApp(t, *users, *sample, *allKeys)
 		}
