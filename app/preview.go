@@ -126,10 +126,10 @@ func obstacleGaps(o history.Obstacles) []report.Gap {
 func shortageHint(s history.Shortage) advice.Hint {
 	switch {
 	case s.MakeRoomHelps():
-		return advice.Say("Add --make-room to delete replaced files that the backups also have, instead of keeping them twice.")
+		return advice.Say("Add --make-room to delete encrypted files that the backups also have, instead of keeping them twice.")
 	case s.DiscardHelps():
 		return advice.Say("Free some space, or restore to another disk with --to. " +
-			"You can also add --discard, but that deletes replaced files which are in no backup.")
+			"You can also add --discard, but that deletes replaced files which may be in no backup.")
 	}
 	return advice.Say("Free some space, or restore to another disk with --to.")
 }
@@ -148,7 +148,7 @@ func explainBlocked(err error, withRoom action.Action) error {
 		for _, s := range blocked.Shortages {
 			hint = hint.Say(s.String())
 		}
-		return errhint.Advise(err, hint.Do("To delete replaced files that the backups also have, instead of keeping them twice", withRoom))
+		return errhint.Advise(err, hint.Do("To delete encrypted files that the backups also have, instead of keeping them twice", withRoom))
 	}
 
 	for _, g := range obstacleGaps(blocked.Obstacles) {

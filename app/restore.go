@@ -355,7 +355,7 @@ func (a *App) reportRewound(r history.Restored) {
 			human.Count(set.Count, "file"), human.Size(set.Bytes))
 	}
 	if set := r.Deleted.Unsaved; set.Count > 0 {
-		a.warn("To make room, coffer deleted %s (%s) that no backup has.", human.Count(set.Count, "file"), human.Size(set.Bytes))
+		a.warn("To make room, coffer deleted %s (%s) that may be in no backup.", human.Count(set.Count, "file"), human.Size(set.Bytes))
 	}
 
 	if r.Later.Files > 0 {

@@ -91,3 +91,19 @@ func TestRewindRestoresLaterWork(t *testing.T) {
 		t.Errorf("%v, and the second rewind has restored %+v", err, second.Later)
 	}
 }
+
+// The encrypted version is no longer on the disk, as on a computer that was reinstalled.
+func TestLaterWorkOnCleanedComputer(t *testing.T) {
+	c := backedUp(t)
+	id := c.backsUp().ID
+	for _, text := range []string{"later work", noise(1, 300)} {
+		c.write("draft", text)
+		c.backsUp()
+	}
+	c.remove("draft")
+
+	r, _ := c.rewinds(id)
+	if got, err := os.ReadFile(filepath.Join(r.Later.Folders[0], "draft")); string(got) != "later work" {
+		t.Errorf("got %.20q, %v", got, err)
+	}
+}

@@ -167,7 +167,7 @@ func (h *History) isLastClean(s *snapshot.Snapshot, alert change.Alert) bool {
 // closeAlerts closes a source's ransomware alert if the restore has returned the whole source to its state before the
 // attack. Only an exact, in-place restore qualifies. It reports whether it has closed any.
 func (h *History) closeAlerts(parts []Part, o RestoreOptions, done Restored) (closed bool, err error) {
-	if !o.rewinds() || done.retryMayHelp() || !h.ofThisMachine() {
+	if !o.rewinds() || done.lacksLater || done.retryMayHelp() || !h.ofThisMachine() {
 		return false, nil
 	}
 

@@ -116,7 +116,7 @@ func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, lat
 			if (aside != nil || !available[v.content]) && isAt(ctx, repo.Browser, &v.entry, file) {
 				available[v.content] = true
 				if aside != nil && !v.in.Temporary() {
-					aside.saved = aside.saved || repo.Has(ctx, &v.entry)
+					aside.saved = aside.saved || (repo.Has(ctx, &v.entry) && aside.looksEncrypted())
 				}
 			}
 			for _, dir := range earlier {
@@ -129,17 +129,26 @@ func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, lat
 		}
 	}
 
+	chosen := make(map[string]bool)
 	for _, file := range slices.Sorted(maps.Keys(versions)) {
 		// The logs of a database come back with it.
-		if db, isLog := osfs.DatabaseOf(file); isLog && versions[db] != nil {
+		if db, isLog := osfs.DatabaseOf(file); isLog && chosen[db] {
 			continue
 		}
-		i := slices.IndexFunc(versions[file], func(v laterFile) bool { return !available[v.content] || offered[v.content] })
-		if i >= 0 && !offered[versions[file][i].content] {
-			v := versions[file][i]
-			s.later = append(s.later, v)
-			s.Later.add(file, v.entry.Size)
-			s.laterNeed[filepath.ToSlash(top)] += blocksOf(v.entry.Size)
+		candidates := slices.DeleteFunc(versions[file], func(v laterFile) bool { return available[v.content] && !offered[v.content] })
+		for i, v := range candidates {
+			// If the disk no longer has the encrypted version, that one is the newest. The newest version that does not
+			// look encrypted is then offered as well, so a wrong guess only adds a file.
+			noise := v.entry.Flags&tree.Noise != 0
+			if (i == 0 || !noise) && !offered[v.content] {
+				chosen[file] = true
+				s.later = append(s.later, v)
+				s.Later.add(file, v.entry.Size)
+				s.laterNeed[filepath.ToSlash(top)] += blocksOf(v.entry.Size)
+			}
+			if !noise {
+				break
+			}
 		}
 	}
 	return cmp.Or(ctx.Err(), failed)
@@ -245,7 +254,7 @@ func isAt(ctx context.Context, in *snapshot.Browser, e *tree.Entry, file string)
 }
 
 // writeLater restores the later work that the survey has found, as part of the same undoable operation as the rewind. It
-// comes before the rewind, so that an interruption cannot lose the knowledge of what was on the disk.
+// comes before the rewind, so that an interrupted rewind has not yet moved the files with which it was compared.
 func (s *survey) writeLater(ctx context.Context, o RestoreOptions) (done LaterWork) {
 	names := make(map[*snapshot.Snapshot]map[string]bool)
 	for _, v := range s.later {
@@ -258,7 +267,9 @@ func (s *survey) writeLater(ctx context.Context, o RestoreOptions) (done LaterWo
 	}
 
 	folders := make(map[string]string) // by the top of the source
-	for _, x := range slices.SortedFunc(maps.Keys(names), snapshot.OldestFirst) {
+
+	// Of two versions of a file, the older one does not look encrypted. It comes last, and so sets the other aside.
+	for _, x := range slices.Backward(slices.SortedFunc(maps.Keys(names), snapshot.OldestFirst)) {
 		top := Top(x)
 		if folders[top] == "" {
 			folders[top] = newLaterFolder(top)

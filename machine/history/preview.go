@@ -93,7 +93,7 @@ type Shortage struct {
 
 	// These are set only for a rewind.
 	Later   int64 `json:"later,omitempty"`   // the part of Need that is for later work
-	Saved   int64 `json:"saved,omitempty"`   // bytes of the files to be set aside that the backups hold
+	Saved   int64 `json:"saved,omitempty"`   // bytes of the files to be set aside that look encrypted and that the backups hold
 	Unsaved int64 `json:"unsaved,omitempty"` // bytes of the others
 
 	disk int64 // see the field disks of [survey]

@@ -16,7 +16,7 @@ type asideFile struct {
 	path  string
 	disk  string     // see [restore.Difference.Disk]
 	entry tree.Entry // as the survey found it
-	saved bool       // a reachable snapshot holds its content
+	saved bool       // a reachable snapshot holds it, and it looks encrypted; intact work must outlast the snapshots
 }
 
 // noteAside records a file that the rewind would set aside, if deleting it would free space. It has to be examined before
