@@ -23,6 +23,9 @@ const closed handle = -1
 func openTop(path string) (handle, error) { return safepath.OpenDir(path) }
 
 func openDir(parent handle, name string) (handle, error) {
+	if err := simulateOpen(parent, name); err != nil {
+		return closed, err
+	}
 	return openat(parent, name, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 }
 
@@ -132,14 +135,30 @@ func (d *Dir) Stat(name string, e *tree.Entry) error {
 	return nil
 }
 
-// Env simulates mount points, slow files and writes that leave no trace in the ctime, on top of the real file system.
-// See package env.
+// Env simulates mount points, slow or unreadable files and writes that leave no trace in the ctime, on top of the real
+// file system. See package env.
 type Env interface {
 	IsMountPoint(inode uint64) bool
-	Opening(name string) // is called before a file is opened for reading
+
+	// Opening is called before a file or directory is opened for reading, which fails if Opening returns an error.
+	Opening(name string, inode uint64) error
 
 	// ChangeTime returns the change time that a file shows instead of the real one.
 	ChangeTime(inode uint64, real tree.Time) tree.Time
+}
+
+// simulateOpen calls [Env.Opening] in a simulation.
+func simulateOpen(dir handle, name string) error {
+	e, simulated := env.As[Env]()
+	if !simulated {
+		return nil
+	}
+
+	var st unix.Stat_t
+	if err := unix.Fstatat(dir, name, &st, unix.AT_SYMLINK_NOFOLLOW); err != nil {
+		return err
+	}
+	return e.Opening(name, uint64(st.Ino))
 }
 
 // mountPoint reports whether the named subdirectory of d is a mount point. An empty name means d itself. st must be

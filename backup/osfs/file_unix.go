@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sys/unix"
 
 	"coffer/backup/tree"
-	"coffer/internal/env"
 )
 
 // File is an open regular file.
@@ -22,10 +21,6 @@ func InUse(error) bool { return false }
 
 // File opens a file for reading, without blocking on a FIFO and, where permitted, without updating its access time.
 func (d *Dir) File(name string) (*File, error) {
-	if e, simulated := env.As[Env](); simulated {
-		e.Opening(name)
-	}
-
 	const flags = unix.O_RDONLY | unix.O_NOFOLLOW | unix.O_NONBLOCK | unix.O_CLOEXEC
 	dir, err := d.acquire()
 	if err != nil {
@@ -33,6 +28,9 @@ func (d *Dir) File(name string) (*File, error) {
 	}
 	defer d.release()
 
+	if err := simulateOpen(dir, name); err != nil {
+		return nil, err
+	}
 	fd, err := openat(dir, name, flags|noAccessTime, 0)
 	if err == unix.EPERM {
 		// Only the owner may open it without changing the access time.
