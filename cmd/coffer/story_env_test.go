@@ -58,7 +58,8 @@ type simulation struct {
 	host      string          // "": the first host name
 	plugged   map[string]bool // by the name of the disk
 	full      map[string]bool // by the name of the disk
-	mountedAt uint64          // inode of the only mount point inside a folder
+	mounts    map[uint64]bool // the inodes of the mount points inside the user's folders
+	denied    map[uint64]bool // the inodes of the files and folders that cannot be opened
 	slowFile  string          // name of a file that takes slowOpening to open
 	watches   map[*watch]bool
 	listeners map[string]*pipeListener
@@ -155,7 +156,7 @@ func (s *simulation) Disks() []disk.Disk {
 func (s *simulation) IsMountPoint(inode uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return inode == s.mountedAt
+	return s.mounts[inode]
 }
 
 func (s *simulation) ChangeTime(inode uint64, real tree.Time) tree.Time {
@@ -202,12 +203,16 @@ func (s *simulation) hangShare(longest time.Duration) (wake func()) {
 	}
 }
 
-func (s *simulation) Opening(name string) {
-	var slow bool
-	s.locked(func() { slow = name == s.slowFile })
+func (s *simulation) Opening(name string, inode uint64) error {
+	var slow, denied bool
+	s.locked(func() { slow, denied = name == s.slowFile, s.denied[inode] })
+	if denied {
+		return syscall.EACCES
+	}
 	if slow {
 		time.Sleep(slowOpening)
 	}
+	return nil
 }
 
 // RoundTrip receives a ping.

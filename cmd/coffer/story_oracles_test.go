@@ -61,10 +61,10 @@ func (w *world) unsatisfied(promised floors, results []fileSet) []string {
 	})
 }
 
-// isAtOldPlace reports whether a recovery or a restore has brought a photo back from before its move. coffer
-// does not miss such a file.
+// isAtOldPlace reports whether a restore has brought a photo back from before its move. coffer does not miss such a
+// file.
 func (w *world) isAtOldPlace(photo string, floor int, results []fileSet) bool {
-	hadOldBackup := w.partlyRecovered || w.restoredWithoutDisk
+	hadOldBackup := w.restoredWithoutDisk
 	if !hadOldBackup || !slices.Contains(albumPlaces, filepath.Dir(photo)) {
 		return false
 	}
@@ -87,7 +87,7 @@ func (w *world) judgeComplete(r reply, disks ...*drive) {
 
 	for _, s := range result.Backups {
 		folder := strings.TrimPrefix(s.Folder, "~/")
-		counts := s.Target != "" && (folder == docs || (folder == pics && !w.picsAway && !w.cardWasAway()))
+		counts := s.Target != "" && (folder == docs || (folder == pics && !w.picsAway))
 		if !counts {
 			continue
 		}
@@ -106,6 +106,7 @@ func (w *world) judgeComplete(r reply, disks ...*drive) {
 		if !maps.Equal(got, want) {
 			w.complain("a new backup lacks the present files", "%.20v, not %.20v: %s", got, want, restored)
 		}
+		w.judgeParts(restored, w.readFiles(to, folder), folder, w.observe())
 	}
 }
 
@@ -122,9 +123,9 @@ func (w *world) requireCause(r reply, explained bool) {
 func (w *world) explainsGap(g report.Gap) bool {
 	switch g.Kind {
 	case "ransomware":
-		return w.gainedNoise(0)
+		return w.gainedNoise(0) && !w.alarmIsSettled()
 	case "not mounted":
-		return w.cardWasAway() || w.partlyRecovered && w.interrupted() // the new machine may never have had the card
+		return w.explainsUnread(g.Text) || w.partlyRecovered && w.interrupted() // the new machine may never have had the card
 	case "nothing missing":
 		return true // the verb restoreMissing compares the files
 	case "withheld":
@@ -138,16 +139,16 @@ func (w *world) explainsGap(g report.Gap) bool {
 		// The recovered settings may have a dump that the user's present machine does not know.
 		return w.lacksBackup() || (strings.HasPrefix(g.Text, dumpName) && w.lacksBackupOf(dumpName))
 	case "newer":
-		lacksContent := w.cardWasAway() || w.copiedDamage
+		lacksContent := w.hadUnread() || w.copiedDamage
 		return w.interrupted() || w.anyDrive((*drive).inDrawer) || w.hasNested() || lacksContent || w.partlyRecovered
 	case "offline":
 		return w.anyDrive((*drive).inDrawer) || (w.nasInSettings && strings.Contains(g.Text, nas))
 	case "never saved":
-		return w.cardWasAway() || w.copiedDamage
+		return w.explainsUnread(g.Text) || w.copiedDamage
 	case "not read":
-		return w.cardWasAway()
-	case "older":
-		return w.accident
+		return w.explainsUnread(g.Text)
+	case "unrestored":
+		return w.explainsUnrestored()
 	case "unconfirmed":
 		return len(w.papers) > 1 || (w.theft && strings.Contains(g.Text, "It may be forged"))
 	case "replaced key":
@@ -165,14 +166,16 @@ func (w *world) explainsGap(g report.Gap) bool {
 // explainsPastGap reports whether a cause that has ended since explains a gap in an earlier backup.
 func (w *world) explainsPastGap(g report.Gap) bool {
 	wasInterrupted := !w.interruptedUntil.IsZero()
-	cardWasAway := slices.ContainsFunc(w.moments, func(m *moment) bool { return m.cardAway })
+	hadUnread := slices.ContainsFunc(w.moments, func(m *moment) bool { return len(m.unread) > 0 })
 	switch g.Kind {
+	case "ransomware":
+		return w.gainedNoise(0)
 	case "unfinished":
 		return wasInterrupted
 	case "never saved", "not read", "not mounted":
-		return cardWasAway
+		return hadUnread
 	case "newer":
-		return wasInterrupted || cardWasAway
+		return wasInterrupted || hadUnread || w.clockBack && isAboutClock(g)
 	}
 	return false
 }
@@ -241,7 +244,7 @@ func (w *world) judgeGaps(r reply) (gaps []report.Gap, done bool) {
 
 func (w *world) requireCauses(r reply, gaps []report.Gap) {
 	for _, g := range gaps {
-		if !w.explainsGap(g) && !(r.past && w.explainsPastGap(g)) {
+		if !(r.past && w.explainsPastGap(g)) && !w.explainsGap(g) {
 			w.complain(fmt.Sprintf("%s has the gap %q without a cause", r.name, g.Kind), "%s", g.Text)
 		}
 	}
@@ -265,7 +268,7 @@ func (w *world) judgeBackup(r reply, results []app.Saved) {
 	if hasGap(w.notices(r), "ransomware") && !w.explainsAlert() {
 		w.complain("a backup suspects ransomware without a cause", "%s", r)
 	}
-	w.requireCause(r, failed || len(gaps) > 0 || w.cardAway)
+	w.requireCause(r, failed || len(gaps) > 0 || w.hasUnread())
 	if r.status == exitOK && (failed || len(gaps) > 0) {
 		w.complain("an incomplete backup exits with 0", "%s", r)
 	}
@@ -295,7 +298,14 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 		return
 	}
 
-	results := []fileSet{w.readFiles(dir, folders...)}
+	first := w.readFiles(dir, folders...)
+	w.judgeExceptions(r, first, folders)
+
+	// Only the final state counts, with two exceptions: a rewind after an attack sets later work aside on purpose, and
+	// --missing leaves it to the user to choose between two versions.
+	var results []fileSet
+	var taken []report.Gap
+	final := first
 	followed := make(map[string]bool)
 	for i := 0; i < len(gaps); i++ {
 		command := restoreAdvice.FindStringSubmatch(gaps[i].Hint.String())
@@ -313,12 +323,17 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 			followed[add[0]] = true
 			w.requireCause(w.coffer("target", "add", w.path("media", add[1])), w.anyDrive((*drive).faulty))
 		}
-		files, more := w.follow(command[1], dir, folders)
-		results = append(results, files)
-		gaps = append(gaps, more...)
+		if gaps[i].Kind == "ransomware" {
+			results = append(results, final)
+		}
+		if strings.Contains(command[1], "--missing") && !isAboutThePast(gaps[i].Kind) {
+			results = append(results, w.leftInBackup(command[1], dir, folders))
+		}
+		gaps = append(gaps, w.follow(command[1])...)
+		taken = append(taken, gaps[i])
+		final = w.readFiles(dir, folders...)
 	}
-
-	w.comparedTimes = hasGap(gaps, "older", "newer")
+	results = append(results, final)
 
 	// The last good backup of such a loss is in the drawer, or it is damaged. Or only the disk in the drawer has a
 	// backup from after the return of the files.
@@ -335,15 +350,26 @@ func (w *world) judgeRestore(r reply, dir string, folders ...string) {
 		who += " and its advice"
 	}
 
-	// While the card is away, no backup can store its file again at a disk that has lost it.
+	// While a part is unread, no backup can store its files again at a disk that has lost them.
 	promised := w.reachable()
 	if hasGap(gaps, "never saved", "not mounted") {
-		promised[cardPhoto] = w.promised(func(d *drive) bool { return d.plugged && !d.damaged })[cardPhoto]
+		intact := w.promised(func(d *drive) bool { return d.plugged && !d.damaged })
+		for _, path := range inParts {
+			promised[path] = intact[path]
+		}
 	}
 	if w.copiedDamage && hasGap(gaps, "never saved") || hasGap(gaps, "damage", "unconfirmed", "other machine") {
 		promised = w.promisedDespite(gaps, folders, results)
 	}
-	w.judgeFiles(who, withoutNamed(promised, gaps), folders, results...)
+
+	// "Never saved" is no excuse for a file that an intact disk has saved.
+	isNoExcuse := func(g report.Gap) bool { return g.Kind == "never saved" && !w.copiedDamage }
+	promised = withoutNamed(promised, slices.DeleteFunc(slices.Clone(gaps), isNoExcuse))
+	w.judgeAdvice(promised, folders, first, results)
+	w.judgeFiles(who, promised, folders, results...)
+	if r.name == "recover" {
+		w.judgeAnswered(taken)
+	}
 }
 
 // namedPath matches a gap that reports a file or folder as not restored, and captures its path in the story.
@@ -380,47 +406,56 @@ func (w *world) promisedDespite(gaps []report.Gap, folders []string, results []f
 		promised = w.promised(func(d *drive) bool { return d.plugged && !d.damaged })
 	}
 
-	reachable := w.reachable()
+	promised.raise(w.closestStates(w.reachable(), gaps, folders, results))
+	return promised
+}
+
+// closestStates returns, of all states of each folder, the one from which the results lack the fewest files. It leaves
+// out the files that are not saved, or that a gap names.
+func (w *world) closestStates(saved floors, gaps []report.Gap, folders []string, results []fileSet) floors {
+	states := floors{}
 	for _, folder := range folders {
-		// Of all states of the folder, take the one from which the fewest files are missing.
 		var closest floors
 		fewest := math.MaxInt
 		for _, m := range w.moments {
 			owed := withoutNamed(m.promises(folder), gaps)
-			maps.DeleteFunc(owed, func(path string, _ int) bool { return reachable[path] == 0 })
+			maps.DeleteFunc(owed, func(path string, _ int) bool { return saved[path] == 0 || partOf(path) != "" })
 			if missing := len(w.unsatisfied(owed, results)); len(owed) > 0 && missing < fewest {
 				closest, fewest = owed, missing
 			}
 		}
-		promised.raise(closest)
+		states.raise(closest)
 	}
-	return promised
+	return states
 }
 
 // shellWord matches one argument of a command, which may be in single quotes.
 var shellWord = regexp.MustCompile(`'[^']*'|\S+`)
 
-// follow types a command from a hint. It returns the files that are then in the folders, and the gaps of the command.
-func (w *world) follow(command, dir string, folders []string) (fileSet, []report.Gap) {
-	var args []string
-	for _, word := range shellWord.FindAllString(command+" --json", -1) {
+func splitCommand(command string) (args []string) {
+	for _, word := range shellWord.FindAllString(command, -1) {
 		args = append(args, strings.Trim(word, "'"))
 	}
+	return args
+}
+
+// follow types a command from a hint, and returns its gaps.
+func (w *world) follow(command string) []report.Gap {
+	args := splitCommand(command + " --json")
 	r := w.coffer(args...)
 	r.name = "the advice"
 	gaps, _ := w.judgeGaps(r)
 	if slices.Contains(args, "--to") {
-		return w.readFiles(dir, folders...), gaps
+		return gaps
 	}
 
 	if slices.Contains(args, "--at") {
 		w.noteReplaced(r)
 	}
-	home := os.Getenv("HOME")
-	if home == w.pc.home {
+	if w.seat == w.pc {
 		w.adopt()
 	}
-	return w.readFiles(home, folders...), gaps
+	return gaps
 }
 
 // noteReplaced records the files that a restore has moved to Replaced, and has named in its result.
@@ -433,7 +468,7 @@ func (w *world) noteReplaced(r reply) {
 			name := filepath.Base(moved.To)
 			for path, data := range w.readFiles(filepath.Dir(moved.To), name) {
 				from := moved.From + strings.TrimPrefix(path, name)
-				w.replaced[from] = append(w.replaced[from], data)
+				w.seat.replaced[from] = append(w.seat.replaced[from], data)
 			}
 		}
 	}
@@ -474,10 +509,11 @@ func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
 	hasDamage := d.damaged || w.copiedDamage
 
 	lacksFiles := w.lacksBackupOn(d) || (w.accident && (w.missedVersions(d) || w.hadTwin))
-	neverRestored := w.partlyRecovered && strings.Contains(r.stdout, "your previous machine")
+	neverRestored := w.explainsUnrestored() && strings.Contains(r.stdout, "previous machine")
 	olderKey := len(w.papers) > 1 && strings.Contains(r.stdout, "has an older key")
-	w.requireCause(r, hasDamage || lacksFiles || neverRestored || olderKey || w.interrupted() || w.hasNested() || w.cardWasAway())
-	if r.status != exitOK {
+	w.requireCause(r, hasDamage || lacksFiles || neverRestored || olderKey || w.interrupted() || w.hasNested() || w.hadUnread())
+	if r.status != exitOK && len(written) == 0 {
+		w.requireCause(r, hasDamage || len(d.saved) == 0)
 		return
 	}
 
@@ -495,8 +531,26 @@ func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
 	if len(homes) > 1 {
 		delete(homes, "")
 	}
-	w.judgeFiles(r.name, d.saved, []string{docs, pics}, slices.Collect(maps.Values(homes))...)
+	folders, results := []string{docs, pics}, slices.Collect(maps.Values(homes))
+
+	// An error excuses only the files that it names. Damage may also hide the newest backup, or be too much to list.
+	promised := d.saved
+	if r.status != exitOK && hasDamage {
+		if strings.Contains(r.stdout, "more files or folders are damaged") {
+			return
+		}
+		var named []report.Gap
+		for _, line := range unwritten.FindAllStringSubmatch(r.stdout, -1) {
+			named = append(named, report.Gap{Paths: []string{line[1]}})
+		}
+		folders = slices.DeleteFunc(folders, func(folder string) bool { return !strings.Contains(r.stdout, "~/"+folder+" on ") })
+		promised = w.closestStates(d.saved, named, folders, results)
+	}
+	w.judgeFiles(r.name, promised, folders, results...)
 }
+
+// unwritten matches a line of coffer-restore about a file that it could not restore.
+var unwritten = regexp.MustCompile(`(?m)^✗ (/[^:]+): `)
 
 // missedVersions reports whether another disk has a later edition of a file than d.
 func (w *world) missedVersions(d *drive) bool {
@@ -516,12 +570,13 @@ func (w *world) lacksBackupOn(d *drive) bool {
 // Oracle 3: the past is as it was.
 
 // judgeRestoreAt requires a state that the folder had until at, and that is not older than a backup that must exist.
-func (w *world) judgeRestoreAt(r reply, got fileSet, folder string, at time.Time) {
+func (w *world) judgeRestoreAt(r reply, got fileSet, folder string, at time.Time, available []*madeBackup) {
 	end := at.Truncate(time.Second).Add(time.Second)
+	var latest *madeBackup
 	oldest := -1
-	for _, b := range w.available() {
-		if b.folder == folder && b.at.Before(end) {
-			oldest = b.moment.index
+	for _, b := range available {
+		if b.folder == folder && b.at.Before(end) && (latest == nil || !b.at.Before(latest.at)) {
+			latest, oldest = b, b.moment.index
 		}
 	}
 
@@ -533,21 +588,47 @@ func (w *world) judgeRestoreAt(r reply, got fileSet, folder string, at time.Time
 	if oldest >= 0 {
 		w.requireCauses(r, slices.DeleteFunc(slices.Clone(gaps), func(g report.Gap) bool { return isAboutThePast(g.Kind) }))
 	}
+	moments := w.momentsAt(folder, end, oldest, available)
 	if len(gaps) > 0 || w.twin() {
-		oldest = 0
+		moments = append(moments, w.momentsAt(folder, end, 0, available)...)
+	}
+	if slices.ContainsFunc(gaps, isAboutClock) {
+		moments = append(moments, w.momentsAt(folder, end, 0, nil)...)
 	}
 
 	var states []fileSet
-	for _, m := range w.moments[max(oldest, 0):] {
-		if m.at.Before(end) {
-			states = append(states, withoutNamed(m.files.own(folder), gaps))
-		}
+	for _, m := range moments {
+		states = append(states, withoutNamed(m.files.own(folder), gaps))
 	}
 	mayBeCheckpoint := hasGap(gaps, "unfinished") || w.wasInterrupted(end)
 	if !isOneOf(withoutNamed(got.own(folder), gaps), states, mayBeCheckpoint || w.busyFileWaited) {
 		w.complain("restore --at gives a state that the folder did not have then", "%.20v at %s", got, at)
 	}
 }
+
+// momentsAt returns the moments that can pass for the time just before end, from the one with the index oldest on.
+//
+// If the clock was set back, later moments also have earlier times. They count only until the next backup that is dated
+// after end, or if the clock showed a time between that of the oldest moment and end.
+func (w *world) momentsAt(folder string, end time.Time, oldest int, available []*madeBackup) (moments []*moment) {
+	oldest = max(oldest, 0)
+	surelyLater := len(w.moments)
+	for _, b := range slices.Backward(available) {
+		if b.folder == folder && !b.at.Before(end) && b.moment.index >= oldest {
+			surelyLater = b.moment.index
+		}
+	}
+
+	for _, m := range w.moments {
+		between := !m.at.Before(w.moments[oldest].at) && w.clockBack
+		if m.at.Before(end) && (between || oldest <= m.index && m.index <= surelyLater) {
+			moments = append(moments, m)
+		}
+	}
+	return moments
+}
+
+func isAboutClock(g report.Gap) bool { return strings.Contains(g.Text, "clock was set back") }
 
 // isAboutThePast reports whether a kind of gap can have a cause that has ended since the restored time.
 func isAboutThePast(kind report.GapKind) bool {
@@ -582,6 +663,7 @@ func (w *world) judgeRestoreByID(r reply, got fileSet, b *madeBackup) {
 	if !maps.Equal(withoutNamed(got.own(b.folder), gaps), want) {
 		w.complain("a backup is restored as something else", "%.20v, not %.20v", got, want)
 	}
+	w.judgeParts(r, got, b.folder, b.moment)
 }
 
 // judgeFound requires that found contains each version of a file that is in a backup that must exist.
@@ -647,11 +729,13 @@ func (w *world) judgeStatus(quiet time.Duration) (good bool) {
 		}
 	}
 
+	w.judgeMentioned(st.Problems)
+
 	sign := st.Headline.Sign()
 	if fault := w.lastingFault(); quiet >= lastingFault && fault != "" && sign != "!" {
 		w.complain("a lasting fault is not bad", "%s, but the status is: %s %s", fault, sign, st.Headline)
 	}
-	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.lacksCard() {
+	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.lacksPart() {
 		w.complain("status is pending without a cause", "%s %s", sign, st.Headline)
 	}
 	if sign == "✓" {
@@ -681,7 +765,7 @@ func (w *world) judgeLetter(letter string) {
 	}
 
 	sign := st.Headline.Sign()
-	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.lacksCard() {
+	if sign != "✓" && sign != "!" && !w.explainsFailure("", "") && !w.lacksPart() {
 		w.complain("a busy file makes the status pending", "%s %s", sign, st.Headline)
 	}
 }
@@ -757,6 +841,9 @@ func (w *world) wrongPing(st *daemon.Status) string {
 		bad := slices.ContainsFunc(st.Problems, func(p problem.Problem) bool {
 			return p.Severity == problem.Error && (p.Folder == "" || p.Folder == "~/"+folder)
 		})
+		if last == "" && w.bothInUse {
+			continue
+		}
 		if bad && last != "/ping/fail" || st.Headline.Sign() == "✓" && last != "/ping" {
 			return folder
 		}
@@ -778,7 +865,13 @@ func (w *world) explainsProblem(p problem.Problem) bool {
 	case "sheet":
 		return w.explainsMissingSheet()
 	case "unreadable":
-		return w.lacksCard() || w.cardWasAway() && w.anyDrive((*drive).faulty)
+		return w.lacksPart() || w.hadUnread() && w.anyDrive((*drive).faulty)
+	case "missing disk":
+		return slices.ContainsFunc(parts, func(part string) bool {
+			return names(p.Text, part) && (w.lacks(part) || w.wasUnread(part) && (w.picsAway || w.anyDrive((*drive).faulty)))
+		})
+	case "unrestored":
+		return w.explainsUnrestored()
 	case "damage":
 		return w.drive(p.Target).damaged
 	case "backups deleted":
@@ -819,12 +912,9 @@ func (w *world) judgeRecoveryAfterTick(r reply) {
 		// The status is about this machine. The replaced one may have saved other files since.
 		aboutTwin := g.Kind == "other machine" && w.hadTwin
 
-		// Nor is it about the files that this machine has never restored from the replaced one.
-		neverRestored := w.partlyRecovered && strings.Contains(g.Text, "your previous machine")
-
 		// A deletion or a dismissed alert leaves the status good, but each restore runs its own check.
 		ownCheck := g.Kind == "deleted" || g.Kind == "ransomware"
-		if !unknowable && !aboutTwin && !neverRestored && !ownCheck {
+		if !unknowable && !aboutTwin && !ownCheck {
 			w.complain(fmt.Sprintf("status shows ✓, but recover has the gap %q", g.Kind), "%s", g.Text)
 		}
 	}

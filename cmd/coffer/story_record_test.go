@@ -3,11 +3,8 @@
 package main
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,12 +27,13 @@ type record struct {
 	backups   []*madeBackup // oldest first
 	somewhere floors        // what a ✓ in the status has promised, on any of the disks
 
-	replaced map[string][]string // every version that a restore has moved to Replaced, by its former absolute path
+	stopped *stoppedBackup // the last backup that has ended with a checkpoint, or nil
 
-	destroyed   floors    // the sequence number at which an accident last hit each file
-	accidents   int       // the number of attacks and accidental deletions
-	accidentAt  time.Time // of the last one
-	dismissedAt int       // index of the moment at which the user last dismissed an alert
+	destroyed      floors    // the sequence number at which an accident last hit each file
+	accidents      int       // the number of attacks and accidental deletions
+	accidentAt     time.Time // of the last one
+	dismissedAt    int       // index of the moment at which the user last dismissed an alert
+	dismissedAlert bool      // an alert was open then
 
 	bucket bucketRecord
 	vault  vaultRecord
@@ -58,7 +56,7 @@ type happened struct {
 	partlyRecovered  bool // a new machine has begun without its files, or without one of the disks
 	partlyUndone     bool // some destroyed files are back or replaced, so the rest may be too few for a warning
 	restoredCopies   bool // a restore has duplicated files, so their destruction may look like a move
-	comparedTimes    bool // the last restore has advised to take versions with later times
+	bothInUse        bool // the user has said that a replaced machine stays in use
 	busyFileWaited   bool // a backup of the service has left out a change
 	lastBackupGone   bool // the only disk with the last backup was removed from the settings
 	oldCopy          bool // after a deletion, an older copy has replaced a disk
@@ -77,29 +75,27 @@ type cause int
 const (
 	interruption cause = iota // a backup was killed or stopped
 	twinBackup                // a replaced machine has made a backup
-	missingCard               // the card was not mounted
+	unreadPart                // a part was unmounted or locked
 )
 
 // openCause is a cause that has not yet ended for a folder.
 type openCause struct {
 	cause
 	folder string
+	part   string // only for unreadPart
 }
 
 // noteCause records a cause for each backup that it can affect.
 func (w *world) noteCause(c cause) {
 	folders := []string{docs, pics}
-	if c == missingCard {
-		folders = []string{pics}
-	} else if w.hasFolder("~/" + inner) {
+	if w.hasFolder("~/" + inner) {
 		folders = append(folders, inner)
 	}
 
 	for _, d := range w.drives {
-		// An offline disk may come back while the card is still away.
-		if d.plugged || c == missingCard {
+		if d.plugged {
 			for _, folder := range folders {
-				d.causes = append(d.causes, openCause{c, folder})
+				d.causes = append(d.causes, openCause{cause: c, folder: folder})
 			}
 		}
 	}
@@ -111,7 +107,7 @@ func (w *world) endCauses(d *drive, folder string, isNew bool) {
 		w.interruptedUntil = time.Now()
 	}
 	d.causes = slices.DeleteFunc(slices.Clone(d.causes), func(c openCause) bool {
-		lasts := c.cause == missingCard && w.lacksCard() || c.cause == twinBackup && !isNew
+		lasts := c.cause == unreadPart && w.lacks(c.part) || c.cause == twinBackup && !isNew
 		return c.folder == folder && !lasts
 	})
 }
@@ -124,13 +120,6 @@ func (w *world) hasCause(c cause) bool {
 
 func (w *world) interrupted() bool { return w.hasCause(interruption) }
 func (w *world) twin() bool        { return w.hasCause(twinBackup) }
-func (w *world) cardWasAway() bool { return w.cardAway || w.hasCause(missingCard) }
-
-// lacksCard reports whether the card is away, or was away and its photo has not reached the new machine.
-func (w *world) lacksCard() bool {
-	_, err := os.Stat(filepath.Join(w.pc.home, cardPhoto))
-	return w.cardAway || w.retired != nil && w.hasCause(missingCard) && err != nil
-}
 
 // wasInterrupted reports whether the newest backup before a time may be a checkpoint.
 func (w *world) wasInterrupted(before time.Time) bool {
@@ -142,7 +131,6 @@ func newRecord() record {
 		editions:  make(map[string][]edition),
 		somewhere: floors{},
 		destroyed: floors{},
-		replaced:  make(map[string][]string),
 	}
 }
 
@@ -152,8 +140,8 @@ type fileSet map[string]string
 // edition is a state that the user has given to a file on purpose. An accident makes no edition.
 type edition struct {
 	sequence int
-	data     string    // "": the user has deleted the file
-	at       time.Time // by the clock of her machine
+	data     string // "": the user has deleted the file
+	restored bool   // a restore has brought it, and the user has made no choice
 }
 
 func (e edition) String() string { return fmt.Sprintf("%d:%.20q", e.sequence, e.data) }
@@ -175,7 +163,7 @@ type moment struct {
 	files    fileSet
 	current  floors // the last edition of each file that is as the user wants it
 	skipsRaw bool
-	cardAway bool
+	unread   map[string]bool // the parts that are unmounted or locked
 }
 
 // promises returns the editions that a backup of a folder contains, if it was made at this moment.
@@ -196,25 +184,30 @@ func isIn(path, folder string) bool {
 }
 
 // own returns the files that come from one backup of folder. Other files may come from the backup of an inner folder,
-// or from an earlier backup while the card was not mounted.
+// or from an earlier backup while a part could not be read.
 func (files fileSet) own(folder string) fileSet {
-	own := maps.Clone(files)
-	maps.DeleteFunc(own, func(path, _ string) bool {
-		return !isIn(path, folder) || isIn(path, card) || folder == docs && isIn(path, inner)
-	})
+	own := files.in(folder)
+	maps.DeleteFunc(own, func(path, _ string) bool { return partOf(path) != "" || folder == docs && isIn(path, inner) })
 	return own
+}
+
+// in returns the files at or below a path.
+func (files fileSet) in(folder string) fileSet {
+	in := maps.Clone(files)
+	maps.DeleteFunc(in, func(path, _ string) bool { return !isIn(path, folder) })
+	return in
 }
 
 // intend records that the user wants a file to have this content.
 func (w *world) intend(path, data string) {
 	w.sequence++
-	w.editions[path] = append(w.editions[path], edition{sequence: w.sequence, data: data, at: time.Now()})
+	w.editions[path] = append(w.editions[path], edition{sequence: w.sequence, data: data})
 	w.observed = false
 }
 
 // set changes a file on purpose. "" deletes it.
 func (w *world) set(path, data string) {
-	if w.mounted(path) {
+	if w.readable(path) {
 		w.intend(path, data)
 		w.write(path, data)
 	}
@@ -237,22 +230,33 @@ func (w *world) observe() *moment {
 
 	now := &moment{
 		index: len(w.moments), at: time.Now(), files: w.readFiles(w.pc.home, docs, pics), current: floors{},
-		skipsRaw: w.skipsRaw, cardAway: w.cardAway,
+		skipsRaw: w.skipsRaw, unread: maps.Clone(w.pc.unread),
 	}
 	for path, all := range w.editions {
 		last := all[len(all)-1]
-		if now.files[path] == last.data && w.mounted(path) {
+		if now.files[path] == last.data && w.readable(path) {
 			now.current[path] = last.sequence
 		}
 	}
 	w.moments = append(w.moments, now)
 	w.observed = true
-	w.mountCard(w.pc, w.mounted(card))
+	w.simulateParts()
 	return now
 }
 
 // satisfies reports whether data is the edition floor of a file, or a later one. A deleted file may come back.
 func (w *world) satisfies(path, data string, floor int) bool {
+	// Restoring a version does not make it newer than the ones that the user has written since.
+	editions := w.editions[path]
+	if i := slices.IndexFunc(editions, func(e edition) bool { return e.sequence == floor }); i >= 0 && editions[i].restored {
+		for _, e := range slices.Backward(editions[:i]) {
+			if !e.restored && e.data == editions[i].data && e.data != "" {
+				floor = e.sequence
+				break
+			}
+		}
+	}
+
 	return floor == 0 || slices.ContainsFunc(w.editions[path], func(e edition) bool {
 		return e.sequence >= floor && e.data == data || e.sequence == floor && e.data == ""
 	})
@@ -301,38 +305,23 @@ func (w *world) adopt() (complete bool) {
 		complete = complete && isBack
 
 		// She had the newest version, and has then asked for an older backup. coffer has told her where the version is.
-		choseOlder := slices.ContainsFunc(w.replaced[filepath.Join(w.pc.home, path)], func(aside string) bool {
+		choseOlder := slices.ContainsFunc(w.pc.replaced[filepath.Join(w.pc.home, path)], func(aside string) bool {
 			return w.satisfies(path, aside, promised[path])
 		})
 
-		// All versions of the container have the same time, so the limit of looksNewer applies to it, too.
-		looksEqual := path == container && files[path] != "" && w.partlyRecovered
-		if (isBack || choseOlder || looksEqual || w.looksNewer(path, promised[path])) && w.mounted(path) {
+		if (isBack || choseOlder) && w.readable(path) {
 			w.intend(path, files[path])
+			w.editions[path][len(w.editions[path])-1].restored = true
 		}
 	}
 	return complete
-}
-
-// looksNewer reports whether a new machine has a file with a later time than one of its editions, because the clock was
-// set back. coffer then does not miss this edition. This is a known limitation.
-func (w *world) looksNewer(path string, sequence int) bool {
-	info, err := os.Lstat(filepath.Join(w.pc.home, path))
-	if !w.clockBack || !w.partlyRecovered || errors.Is(err, fs.ErrNotExist) {
-		return false
-	}
-	w.must(err)
-
-	return slices.ContainsFunc(w.editions[path], func(e edition) bool {
-		return e.sequence == sequence && info.ModTime().After(e.at)
-	})
 }
 
 // giveUp records that the user accepts her files as they are.
 func (w *world) giveUp() {
 	files := w.observe().files
 	for _, path := range w.paths() {
-		if w.mounted(path) {
+		if w.readable(path) {
 			w.intend(path, files[path])
 		}
 	}
@@ -363,6 +352,12 @@ func (w *world) noteBackup(target, name, id string, began time.Time) *madeBackup
 	}
 	d := w.drive(target)
 	d.saved.raise(now.promises(folder))
+	d.last[folder] = now
+	for _, part := range parts {
+		if isIn(part, folder) && !now.unread[part] && len(now.files.in(part)) > 0 {
+			w.pc.known[part] = true
+		}
+	}
 
 	known := slices.IndexFunc(w.backups, func(b *madeBackup) bool { return b.id == id })
 	w.endCauses(d, folder, known < 0)

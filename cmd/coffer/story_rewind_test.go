@@ -115,7 +115,7 @@ func (w *world) undelete(n int) {
 // isReadyForAccident makes a backup, and reports whether the story is so simple that coffer must notice an accident in
 // pics and know the right snapshot to return to.
 func (w *world) isReadyForAccident() bool {
-	complicated := w.accidents > 0 || w.clockBack || w.hadTwin || w.picsAway || w.cardWasAway() || w.copiedDamage
+	complicated := w.accidents > 0 || w.clockBack || w.hadTwin || w.picsAway || w.hadUnread() || w.copiedDamage
 	if complicated || w.anyDrive((*drive).isDamaged) || !isIn(w.album, pics) || w.photos() == nil {
 		return false
 	}
@@ -198,9 +198,9 @@ func (w *world) gainedNoise(since int) bool {
 // earlierBackup chooses one of the backups that must exist, or nil if a restore in place cannot be judged exactly.
 func (w *world) earlierBackup(n int) *madeBackup {
 	available := slices.DeleteFunc(w.available(), func(b *madeBackup) bool {
-		return w.drive(b.disk).damaged || b.moment.cardAway || b.folder == inner
+		return w.drive(b.disk).damaged || len(b.moment.unread) > 0 || b.folder == inner
 	})
-	if len(available) == 0 || w.picsAway || w.cardAway {
+	if len(available) == 0 || w.picsAway || w.hasUnread() {
 		return nil
 	}
 
@@ -272,7 +272,9 @@ func (w *world) restoreMissing(n int) {
 	}
 	maps.Copy(want, before.own(b.folder))
 	w.judgeSameFiles("restore --missing", after.own(b.folder), want)
-	if maps.Equal(after, before) && hasLog() == hadLog && len(gaps) == 0 {
+
+	// For a predecessor's backup, it is a success to have found that nothing is missing.
+	if maps.Equal(after, before) && hasLog() == hadLog && len(gaps) == 0 && b.maker == w.pc {
 		w.complain("restore --missing succeeds without writing anything", "%s", r)
 	}
 	for _, path := range w.paths() {
@@ -285,13 +287,7 @@ func (w *world) restoreMissing(n int) {
 
 	// By choosing one of a previous machine's backups, the user declines its later ones, except on offline disks.
 	if b.maker != w.pc && w.partlyRecovered {
-		offline := w.promised((*drive).inDrawer)
-		visible := w.reachable()
-		for _, path := range w.paths() {
-			if isIn(path, b.folder) && w.mounted(path) && offline[path] <= visible[path] {
-				w.intend(path, after[path])
-			}
-		}
+		w.declineRest(b.folder)
 	}
 }
 
@@ -310,7 +306,7 @@ func (w *world) judgeSameFiles(who string, got, want fileSet) {
 func (w *world) keepFiles(folder string) {
 	files := w.observe().files
 	for _, path := range w.paths() {
-		if isIn(path, folder) && w.mounted(path) {
+		if isIn(path, folder) && w.readable(path) {
 			w.intend(path, files[path])
 		}
 	}

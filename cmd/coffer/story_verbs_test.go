@@ -36,6 +36,9 @@ var verbs = map[string]func(w *world, n int){
 	"busy":   (*world).writeNextToLog,
 	"sneak":  (*world).editWithoutTrace,
 	"round":  (*world).moveToCoarserDisk,
+	"jot":    func(w *world, n int) { w.edit(pick(n, inParts...)) },
+	"lock":   func(w *world, n int) { w.togglePart(pick(n, taxes, ledger)) },
+	"crypt":  (*world).encryptOnPurpose,
 
 	// A program uses the S3 endpoint.
 	"object": (*world).changeObject,
@@ -48,6 +51,7 @@ var verbs = map[string]func(w *world, n int){
 	"forget":  (*world).forget,
 	"repair":  (*world).repair,
 	"dismiss": (*world).dismiss,
+	"status":  (*world).answerStatus,
 
 	// She changes the settings.
 	"nest":     (*world).nest,
@@ -58,6 +62,7 @@ var verbs = map[string]func(w *world, n int){
 	"dump":     (*world).toggleDump,
 	"newkey":   (*world).replaceKey,
 	"oldkey":   (*world).forgetOldKey,
+	"renew":    (*world).renewKey,
 	"rename":   (*world).rename,
 
 	// Time passes.
@@ -77,8 +82,10 @@ var verbs = map[string]func(w *world, n int){
 	"pull":    (*world).pullDuringBackup,
 	"hang":    (*world).hangShare,
 	"unmount": (*world).togglePics,
-	"card":    (*world).toggleCard,
-	"eject":   (*world).ejectCard,
+	"card":    func(w *world, _ int) { w.togglePart(card) },
+	"eject":   func(w *world, _ int) { w.eject(card) },
+	"scrap":   (*world).scrapDisk,
+	"stick":   func(w *world, n int) { pick(n, w.togglePart, w.eject)(stick) },
 
 	// Accidents happen.
 	"kill":     (*world).killCommand,
@@ -89,7 +96,10 @@ var verbs = map[string]func(w *world, n int){
 	"undelete": (*world).undelete,
 	"lose":     func(w *world, _ int) { w.takeOver() },
 	"nofiles":  func(w *world, _ int) { w.takeOver("--no-files") },
+	"onedisk":  (*world).moveToOneDisk,
+	"samehome": func(w *world, _ int) { w.sameHome = !w.sameHome },
 	"twin":     (*world).startRetired,
+	"spare":    (*world).workOnRetired,
 	"theft":    (*world).steal,
 
 	// The user or her heirs want files back.
@@ -99,6 +109,7 @@ var verbs = map[string]func(w *world, n int){
 	"rewind":  (*world).rewind,
 	"missing": (*world).restoreMissing,
 	"at":      (*world).restoreAt,
+	"battery": (*world).bootWithFlatBattery,
 	"byid":    (*world).restoreByID,
 	"find":    (*world).find,
 	"drill":   func(w *world, _ int) { w.drill() },
@@ -249,7 +260,7 @@ const managedFiles = 60
 // tidy lets a program fill one of its folders, or empty it. This is never a loss.
 func (w *world) tidy(n int) {
 	folder := pick(n, managedFolders...)
-	if !w.mounted(folder) {
+	if !w.readable(folder) {
 		return
 	}
 
@@ -284,7 +295,7 @@ func (w *world) linkFolder(n int) {
 	if info.IsDir() {
 		w.must(os.MkdirAll(filepath.Dir(moved), 0o700))
 		w.must(os.Rename(link, moved))
-		w.must(os.Symlink(moved, link))
+		w.must(os.Symlink(filepath.Join("large disk", docs), link))
 		w.touched(docs)
 	}
 }
@@ -455,15 +466,26 @@ func (w *world) repair(int) {
 // dismiss gives up the files of an accident, and dismisses its alert.
 func (w *world) dismiss(int) {
 	canBackUp := w.anyDrive(func(d *drive) bool { return d.plugged && !d.full })
-	if w.picsAway || w.cardAway || !canBackUp {
+	if w.picsAway || w.hasUnread() || !canBackUp {
 		return
 	}
 
 	// The user dismisses only what coffer had a chance to show.
 	w.backup()
 	w.giveUp()
-	w.mustType("dismiss")
-	w.mustType("dismiss", "--missing-disks")
+	var result app.Dismissed
+	w.decode(w.mustType("dismiss", "--json"), &result)
+	w.dismissedAlert = len(result.Folders) > 0
+	if w.retired != nil {
+		w.answerStatus(2)
+		for _, p := range w.problems() {
+			for _, disk := range []string{card, stick} {
+				if p.Kind == "missing disk" && names(p.Text, disk) {
+					w.giveUpDisk(disk)
+				}
+			}
+		}
+	}
 	w.dismissedAt = w.observe().index
 }
 
@@ -700,8 +722,9 @@ func (w *world) cloneDisk(n int) {
 	dir := w.path("drawer", d.name)
 	if d.clone == nil {
 		w.linkTree(dir, dir+" copy")
-		d.clone = &contents{saved: floors{}, causes: slices.Clone(d.causes), damaged: d.damaged}
-		d.clone.saved.raise(d.saved)
+		d.clone = &contents{
+			saved: maps.Clone(d.saved), last: maps.Clone(d.last), causes: slices.Clone(d.causes), damaged: d.damaged,
+		}
 	} else {
 		w.must(os.Rename(dir, dir+" aside"))
 		w.must(os.Rename(dir+" copy", dir))
@@ -847,11 +870,11 @@ const longestHang = 3 * time.Hour
 
 // hangShare gives the user a NAS as another target, until it hangs. She goes on working, and then gives it away.
 func (w *world) hangShare(int) {
-	if w.anyDrive((*drive).faulty) || w.picsAway || w.cardAway || w.explainsLoss() {
+	if w.anyDrive((*drive).faulty) || w.picsAway || w.hasUnread() || w.explainsLoss() {
 		return
 	}
 
-	d := &drive{name: nas, used: true, target: true, plugged: true, contents: contents{saved: floors{}}}
+	d := &drive{name: nas, used: true, target: true, plugged: true, contents: newContents()}
 	w.drives = append(w.drives, d)
 	w.must(os.Mkdir(w.sim.shareFolder(), 0o700))
 	w.mustType("target", "add", w.sim.shareFolder(), "--history=false")
@@ -899,25 +922,12 @@ func (w *world) togglePics(int) {
 		w.accident = true
 		w.massChange = true
 	}
-	w.swapMount(pics, &w.picsAway)
+	w.swapPics()
 }
 
-// toggleCard unmounts the disk inside pics, or mounts it again. A disk that misses the card's files may report a loss.
-func (w *world) toggleCard(int) {
-	if !w.picsAway {
-		w.accident = true
-		w.massChange = true
-		w.noteCause(missingCard)
-		w.swapMount(card, &w.cardAway)
-	}
-}
-
-// ejectCard is like toggleCard, but the mount point disappears with the disk.
-func (w *world) ejectCard(n int) {
-	w.toggleCard(n)
-	if w.cardAway && !w.picsAway {
-		w.must(os.RemoveAll(filepath.Join(w.pc.home, card)))
-	}
+func (w *world) swapPics() {
+	w.swapMount(pics, w.picsAway)
+	w.picsAway = !w.picsAway
 }
 
 // killCommand kills a backup or a prune at one of its writes.
@@ -934,11 +944,14 @@ func (w *world) shutDownDuringBackup(n int) {
 	w.stopService()
 	w.noteCause(interruption)
 	w.checkpoint = true
-	w.edit(pick(n, "docs/big", "pics/big", "docs/inner/big"))
+	big := pick(n, "docs/big", "pics/big", "docs/inner/big")
+	w.edit(big)
 	w.sim.locked(func() { w.sim.slowFile = "big" })
 	w.startService()
 	w.sleep(slowOpening / 2)
+	before := len(w.sim.storedSnapshots())
 	w.stopService()
+	w.noteStopped(big, before)
 	w.sim.locked(func() { w.sim.slowFile = "" })
 }
 
@@ -970,11 +983,11 @@ func (w *world) savedPhotos() []string {
 
 // albumIsHalf reports whether the album is so much of pics that coffer must report its deletion.
 func (w *world) albumIsHalf() bool {
-	files := len(w.observe().files.own(pics))
+	files := len(w.observe().files.in(pics))
 	if w.hadThumbnails && w.observe().files["pics/.thumbnails/0.jpg"] == "" {
 		files += managedFiles
 	}
-	return 2*len(w.photos()) > files+1
+	return 2*len(w.photos()) > files
 }
 
 // wipe deletes the album by accident, provided that coffer must report this.
@@ -1053,10 +1066,18 @@ func (w *world) drill() (r reply) {
 	return r
 }
 
-// takeOver lets a new machine replace the user's machine. It reports whether the recovery has given it settings.
+// takeOver lets a new machine replace the user's machine, with a disk wherever that one has one mounted. It reports
+// whether the recovery has given it settings.
 func (w *world) takeOver(flags ...string) bool {
-	w.comparedTimes = false
+	absent := func(disk string) bool { return w.pc.plain[disk] || w.pc.unread[disk] }
+	return w.takeOverWith(slices.DeleteFunc([]string{card, stick}, absent), flags...)
+}
+
+// takeOverWith is like takeOver, for a new machine with the given disks.
+func (w *world) takeOverWith(disks []string, flags ...string) bool {
+	w.newDisks = disks
 	p, r := w.recover(flags...)
+	w.newDisks = nil
 	if slices.Contains(flags, "--no-files") {
 		w.judgeGaps(r)
 	} else {
@@ -1075,10 +1096,9 @@ func (w *world) takeOver(flags ...string) bool {
 	lacksFiles := slices.Contains(flags, "--no-files") || r.status == exitDamaged
 	w.partlyRecovered = w.partlyRecovered || w.anyDrive((*drive).inDrawer) || lacksFiles
 	w.retired = w.pc
-	w.retiredHasCard = !w.cardAway
 	w.pc = p
 	w.picsAway = false
-	w.cardAway = false
+	w.pcCount++
 	p.keep = w.settings().Keep
 	w.skipsRaw = slices.Contains(w.settings().Folders[0].Exclude, "*.raw")
 	w.readTargets()
@@ -1093,9 +1113,7 @@ func (w *world) takeOver(flags ...string) bool {
 		w.giveUpRaw()
 	}
 
-	// With a wrong clock, the advice may have taken an old version for the newer one.
-	misled := w.clockBack && w.comparedTimes
-	if w.anyDrive((*drive).isDamaged) || w.twin() || misled {
+	if w.anyDrive((*drive).isDamaged) || w.twin() {
 		w.giveUp()
 	}
 	for _, path := range anchors {
@@ -1115,10 +1133,8 @@ func (w *world) startRetired(int) {
 	w.hadTwin = true
 	w.noteCause(twinBackup)
 	w.sitAt(w.retired)
-	w.mountCard(w.retired, w.retiredHasCard)
 	w.coffer("backup")
 	w.coffer("forget", "--now")
-	w.mountCard(w.pc, w.mounted(card))
 	w.sitAt(w.pc)
 }
 
@@ -1175,7 +1191,7 @@ func (w *world) restoreElsewhere(folder string) reply {
 // restoreInPlace restores a folder to its old place. With the digits 6 and 7, the restore is exact. With 8 and 9, the
 // user undoes it at once.
 func (w *world) restoreInPlace(n int) {
-	if w.picsAway || w.cardAway {
+	if w.picsAway || w.hasUnread() {
 		return
 	}
 
@@ -1202,7 +1218,7 @@ func (w *world) restoreInPlace(n int) {
 
 // restoreAlbum restores the album after an accident, and follows the advice of the restore.
 func (w *world) restoreAlbum(int) {
-	if !w.accident || w.picsAway || w.cardAway {
+	if !w.accident || w.picsAway || w.hasUnread() {
 		return
 	}
 
@@ -1213,8 +1229,8 @@ func (w *world) restoreAlbum(int) {
 
 // restoreAt restores a folder as it was at the time of a backup, or shortly before.
 func (w *world) restoreAt(n int) {
-	available := w.available()
-	if len(available) == 0 || w.clockBack {
+	available := w.datable()
+	if len(available) == 0 {
 		return
 	}
 
@@ -1222,7 +1238,27 @@ func (w *world) restoreAt(n int) {
 	at := b.at.Add(-pick(n, 0, 2*time.Second))
 	to := w.newFolder("restored")
 	r := w.coffer("restore", "--json", "~/"+b.folder, "--at", at.Format(time.DateTime), "--to", filepath.Join(to, filepath.Dir(b.folder)))
-	w.judgeRestoreAt(r, w.readFiles(to, b.folder), b.folder, at)
+	w.judgeRestoreAt(r, w.readFiles(to, b.folder), b.folder, at, available)
+}
+
+// datable returns the backups that --at can choose from. After the clock was set back, the story cannot tell which of
+// them must exist, so it takes those that do.
+func (w *world) datable() []*madeBackup {
+	if !w.clockBack {
+		return w.available()
+	}
+
+	listed := make(map[string]bool)
+	for _, d := range w.drives {
+		if d.plugged {
+			for _, b := range w.listBackups(d) {
+				listed[b.ID] = true
+			}
+		}
+	}
+	return slices.DeleteFunc(slices.Clone(w.backups), func(b *madeBackup) bool {
+		return !listed[b.id] || b.abandoned || b.folder == dumpName
+	})
 }
 
 // restoreByID restores one of the backups that must exist.

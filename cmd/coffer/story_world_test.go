@@ -16,7 +16,6 @@ import (
 	"runtime/debug"
 	"slices"
 	"strings"
-	"syscall"
 	"testing/synctest"
 	"time"
 
@@ -33,7 +32,12 @@ const (
 	docs  = "docs"
 	inner = "docs/inner" // becomes a folder of its own by the verb nest
 	pics  = "pics"
-	card  = "pics/card" // a mount point
+
+	// A backup may be unable to read these parts of the folders.
+	card   = "pics/card"   // a mount point
+	stick  = "pics/stick"  // another one
+	taxes  = "docs/taxes"  // a folder whose permissions change
+	ledger = "docs/ledger" // a file that a program locks
 
 	cardPhoto      = card + "/g"
 	dumpName       = "/dumps/shop.sql"
@@ -54,27 +58,40 @@ type world struct {
 	complaint    *complaint
 	sabotage     func(*reply) // falsifies the result of each command, to test the oracles; may be nil
 
-	pc      *pc // the machine that the user works with
-	retired *pc // the machine that pc has replaced, or nil
+	pc      *pc   // the machine that the user works with
+	retired *pc   // the machine that pc has replaced, or nil
+	seat    *pc   // the machine that runs the next command
+	pcs     []*pc // also those of drills and visits
+	pcCount int   // the number that the user has worked with
 	drives  []*drive
 	papers  []string // files with the paper keys, oldest first
 	album   string   // the folder of the photos that accidents hit
 
-	picsAway, cardAway bool // they are empty mount points
-	retiredHasCard     bool // the card was mounted when the retired machine was replaced
-	dumpFails          bool
-	serviceWanted      bool      // the service runs between the steps
-	stopService        func()    // does nothing if the service does not run
-	serviceRuns        bool      // it may also run for a single step
-	nextBoot           time.Time // zero: the machine keeps running
+	picsAway      bool     // it is an empty mount point
+	newDisks      []string // the empty disks that are mounted on the next new machine
+	sameHome      bool     // new machines have the same home path as the one that they replace
+	dumpFails     bool
+	serviceWanted bool      // the service runs between the steps
+	stopService   func()    // does nothing if the service does not run
+	serviceRuns   bool      // it may also run for a single step
+	nextBoot      time.Time // zero: the machine keeps running
+	afterBoot     func()    // the rest of the step that has shut the machine down, or nil
+	traceless     bool      // see [world.withoutTrace]
 }
 
 // pc is one of the user's machines.
 type pc struct {
-	home string
-	keep config.Keep // the strictest rules that it has had
+	home    string      // where its files are now
+	address string      // where they are while it is in use; another machine may have the same one
+	keep    config.Keep // the strictest rules that it has had
 
 	oldPaper bool // the user has entered a paper key that was replaced
+
+	replaced map[string][]string // every version that a restore has set aside or left in its backup, by absolute path
+
+	plain  map[string]bool // the disks that are ordinary folders here
+	unread map[string]bool // the parts that are unmounted or locked
+	known  map[string]bool // the parts that one of its backups has read
 
 	// The user has confirmed or used these pages of the recovery sheet on this machine.
 	paper string // the file with the last key
@@ -97,9 +114,12 @@ type drive struct {
 // contents is what the story knows about the backups on a disk.
 type contents struct {
 	saved   floors
+	last    map[string]*moment // when coffer last called each folder saved
 	causes  []openCause
 	damaged bool // a sector is bad, or an older copy has replaced the disk
 }
+
+func newContents() contents { return contents{saved: floors{}, last: make(map[string]*moment)} }
 
 func newWorld(root string, transcript io.Writer) *world {
 	w := &world{
@@ -112,7 +132,7 @@ func newWorld(root string, transcript io.Writer) *world {
 		nextBoot:    time.Date(2040, time.March, 5, 9, 0, 0, 0, time.Local),
 	}
 	for _, name := range diskNames {
-		w.drives = append(w.drives, &drive{name: name, contents: contents{saved: floors{}}})
+		w.drives = append(w.drives, &drive{name: name, contents: newContents()})
 	}
 	return w
 }
@@ -152,6 +172,7 @@ func (w *world) live(actions []func()) []func() {
 	time.Sleep(time.Until(w.nextBoot))
 	w.nextBoot = time.Time{}
 	w.sim.locked(func() { w.sim.booted = time.Now() })
+	w.observed = w.observed && !w.clockBack
 
 	w.untilComplaint(func() {
 		for len(actions) > 0 && w.nextBoot.IsZero() {
@@ -164,6 +185,10 @@ func (w *world) live(actions []func()) []func() {
 
 			actions[0]()
 			actions = actions[1:]
+			if w.afterBoot != nil {
+				actions = slices.Insert(actions, 0, w.afterBoot)
+				w.afterBoot = nil
+			}
 		}
 	})
 	w.untilComplaint(w.stopService)
@@ -319,11 +344,44 @@ func (w *world) newFolder(prefix string) string {
 }
 
 // newPC returns a machine with an empty home folder.
-func (w *world) newPC() *pc { return &pc{home: w.newFolder("home")} }
+func (w *world) newPC() *pc {
+	home := w.newFolder("home")
+	p := &pc{
+		home: home, address: home,
+		replaced: make(map[string][]string),
+		plain:    make(map[string]bool), unread: make(map[string]bool), known: make(map[string]bool),
+	}
+	if w.sameHome {
+		p.address = w.pc.address
+	}
+	for _, disk := range []string{card, stick} {
+		p.plain[disk] = w.pc != nil && !slices.Contains(w.newDisks, disk)
+		if slices.Contains(w.newDisks, disk) {
+			w.must(os.MkdirAll(filepath.Join(home, disk), 0o700))
+		}
+	}
+	w.pcs = append(w.pcs, p)
+	return p
+}
 
 // sitAt makes the next commands run on p. The service must not run, because it shares the variables of the process.
 func (w *world) sitAt(p *pc) {
 	w.stopService()
+	if p.home != p.address {
+		vacated := p.home + " vacated"
+		w.must(os.Rename(p.home, vacated))
+		for _, other := range w.pcs {
+			if other.home == p.address {
+				w.must(os.Rename(other.home, p.home))
+				other.home = p.home
+			}
+		}
+		w.must(os.Rename(vacated, p.address))
+		p.home = p.address
+	}
+
+	w.seat = p
+	w.simulateParts()
 	w.must(os.Setenv("HOME", p.home))
 	w.must(os.Setenv("COFFER_CONFIG", p.settingsFile()))
 }
@@ -366,16 +424,16 @@ func (w *world) touched(path string) {
 	w.sim.announce(filepath.Join(w.pc.home, path))
 }
 
-// mounted reports whether the disk that contains path is mounted.
-func (w *world) mounted(path string) bool {
-	return !(w.picsAway && isIn(path, pics)) && !(w.cardAway && isIn(path, card))
+// readable reports whether a backup of the user's machine can read path.
+func (w *world) readable(path string) bool {
+	return !(w.picsAway && isIn(path, pics)) && !w.pc.unread[partOf(path)]
 }
 
 // swapMount makes dir an empty mount point, or mounts its disk again.
-func (w *world) swapMount(dir string, away *bool) {
+func (w *world) swapMount(dir string, away bool) {
 	mountPoint := filepath.Join(w.pc.home, dir)
 	elsewhere := filepath.Join(w.pc.home, "unmounted "+filepath.Base(dir))
-	if *away {
+	if away {
 		w.must(os.RemoveAll(mountPoint))
 		w.must(os.Rename(elsewhere, mountPoint))
 	} else {
@@ -383,20 +441,7 @@ func (w *world) swapMount(dir string, away *bool) {
 		w.must(os.Rename(mountPoint, elsewhere))
 		w.must(os.Mkdir(mountPoint, 0o700))
 	}
-
-	*away = !*away
 	w.touched(dir)
-}
-
-// mountCard tells the simulation whether the card of p is a mount point.
-func (w *world) mountCard(p *pc, mounted bool) {
-	var inode uint64
-	info, err := os.Stat(filepath.Join(p.home, card))
-	if !errors.Is(err, fs.ErrNotExist) && mounted {
-		w.must(err)
-		inode = info.Sys().(*syscall.Stat_t).Ino
-	}
-	w.sim.locked(func() { w.sim.mountedAt = inode })
 }
 
 // readFiles returns the files in the given folders of dir. It follows a symlink only if it is one of the folders.
@@ -492,7 +537,9 @@ func (w *world) withoutTrace(do func()) {
 	storedAt := maps.Clone(w.sim.storedAt)
 	snapshots := w.sim.storedSnapshots()
 
+	w.traceless = true
 	do()
+	w.traceless = false
 
 	w.must(os.RemoveAll(w.sim.media))
 	w.must(os.Rename(original, w.sim.media))
@@ -509,8 +556,9 @@ func (w *world) begin() {
 		w.must(os.MkdirAll(w.path(dir), 0o700))
 	}
 	w.pc = w.newPC()
+	w.pcCount = 1
 	w.sitAt(w.pc)
-	for _, path := range slices.Concat(anchors, everyday, hidden) {
+	for _, path := range slices.Concat(anchors, everyday, hidden, inParts[1:]) {
 		w.edit(path)
 	}
 	w.fillAlbum(smallAlbum)
@@ -541,10 +589,12 @@ func (w *world) end() {
 	fmt.Fprintln(w.transcript, "\n== the end")
 	w.stopService()
 	if w.picsAway {
-		w.swapMount(pics, &w.picsAway)
+		w.swapPics()
 	}
-	if w.cardAway {
-		w.swapMount(card, &w.cardAway)
+	for _, part := range parts {
+		if w.pc.unread[part] {
+			w.swapPart(part)
+		}
 	}
 	w.setDump(true)
 	for _, d := range w.drives {
@@ -556,6 +606,7 @@ func (w *world) end() {
 	w.backup()
 	w.check()
 	w.drill()
+	w.answerStatus(0)
 	w.endVault()
 	w.loseEndpoint()
 }
