@@ -65,8 +65,8 @@ func (c *chooser) noteCheckpoint(ctx context.Context, p Part, u snapshot.Unread)
 	}
 }
 
-// noteUnreadPath reports one path that the backup b did not read. That is a gap if b has nothing there, or if another
-// snapshot has a later version, and otherwise a note.
+// noteUnreadPath reports one path that the backup b did not read. That is a gap if b has nothing there, or if a later
+// version is known to have existed, and otherwise a note.
 func (c *chooser) noteUnreadPath(ctx context.Context, b Backup, u snapshot.Unread) {
 	g := Gap{Gap: describeUnread(b, u), Path: filepath.Join(b.Top, u.Path)}
 	g.Paths = []string{g.Path}
@@ -100,6 +100,10 @@ func (c *chooser) noteUnreadPath(ctx context.Context, b Backup, u snapshot.Unrea
 	switch {
 	case slices.ContainsFunc(later, func(r Reading) bool { return r.Err == nil }):
 	case u.Missing && !isFlaggedUnreadable(ctx, b, u):
+		c.gaps = append(c.gaps, g)
+	case u.Reason == snapshot.NoRoom:
+		// Only a changed file needs room, so the copy is known to be outdated.
+		g.Kind = report.NeverSaved
 		c.gaps = append(c.gaps, g)
 	case !u.Missing && !b.Inferred:
 		c.notes = append(c.notes, g.Gap)

@@ -140,7 +140,7 @@ func TestOutdatedFileOfFullDiskIsAGap(t *testing.T) {
 	fill("6M")
 	p.write("letter", string(noiseOf(2, videoSize)))
 	p.run(exitIncomplete, "backup")
-	p.says("1 file may be missing or out of date", exitIncomplete, "restore", "~", "--to", t.TempDir())
+	p.says("~/letter did not fit on the full target, so this backup has its copy from", exitIncomplete, "restore", "~", "--to", t.TempDir())
 }
 
 func TestMoveKeepsIncompleteBackups(t *testing.T) {
