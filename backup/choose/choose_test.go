@@ -424,6 +424,7 @@ func TestClockWasSetBack(t *testing.T) {
 		{[]int{2, 20, behind, 30}, behind, "/h=3"},
 		{[]int{2, 20, 10, 30}, 15, "/h=3 !newer 1"},
 		{[]int{2, 20, behind, 30}, 1, "/h=3 !newer"},
+		{[]int{ahead + 2, 2}, ahead, "/h=2 !newer"},
 		{[]int{2, ahead, 20}, 5, "/h=1"},
 		{[]int{2, ahead, 20}, 25, "/h=3"},
 	}

@@ -119,12 +119,13 @@ func rivalsByClock(backups []Backup, last Backup, until time.Time) (rivals []Bac
 	}
 
 	// Up to the first backup that is dated after until, the order agrees with the clock. One that is dated in the future
-	// proves nothing.
+	// proves nothing, unless until is too, because the clock is still behind.
+	now := time.Now()
 	var agreeing []Backup
 	for _, b := range slices.Backward(newestFirst(backups, time.Time{})) {
 		if !b.Time.After(until) {
 			agreeing = append(agreeing, b)
-		} else if !b.Time.After(time.Now()) {
+		} else if !b.Time.After(now) || until.After(now) {
 			break
 		}
 	}

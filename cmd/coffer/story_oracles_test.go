@@ -582,7 +582,9 @@ func (w *world) judgeRestoreAt(r reply, got fileSet, folder string, at time.Time
 
 	gaps := w.gaps(r)
 	if r.status != exitOK && len(gaps) == 0 {
-		w.requireCause(r, oldest < 0 || w.twin() || w.anyDrive((*drive).isDamaged))
+		// If the folder's first backup is dated later, the others can be dated earlier only because of the clock.
+		first := slices.IndexFunc(available, func(b *madeBackup) bool { return b.folder == folder })
+		w.requireCause(r, oldest < 0 || !available[first].at.Before(end) || w.twin() || w.anyDrive((*drive).isDamaged))
 		return
 	}
 	if oldest >= 0 {
@@ -600,8 +602,8 @@ func (w *world) judgeRestoreAt(r reply, got fileSet, folder string, at time.Time
 	for _, m := range moments {
 		states = append(states, withoutNamed(m.files.own(folder), gaps))
 	}
-	mayBeCheckpoint := hasGap(gaps, "unfinished") || w.wasInterrupted(end)
-	if !isOneOf(withoutNamed(got.own(folder), gaps), states, mayBeCheckpoint || w.busyFileWaited) {
+	mayLackFiles := hasGap(gaps, "unfinished", "no backup") || w.wasInterrupted(end)
+	if !isOneOf(withoutNamed(got.own(folder), gaps), states, mayLackFiles || w.busyFileWaited) {
 		w.complain("restore --at gives a state that the folder did not have then", "%.20v at %s", got, at)
 	}
 }
