@@ -219,6 +219,7 @@ func TestCompareLargeDirectory(t *testing.T) {
 	m := newMachine(t)
 	pattern := "files/%0240d"
 	each(pattern, 0, 6000, func(name string) { m.write(name, "") })
+	m.write(fmt.Sprintf(pattern, 0), "original")
 	time.Sleep(50 * time.Millisecond) // until a backup trusts the change times
 	first := m.backUp()
 	m.write(fmt.Sprintf(pattern, 0), "changed")
