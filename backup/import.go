@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,6 +76,7 @@ type importer struct {
 	started   time.Time
 	result    ImportReport
 	stats     report.Statistics // of the current snapshot
+	lost      []string          // likewise: the paths that could not be read
 	dirs      map[string]knownDir
 	files     map[string]content
 }
@@ -270,6 +272,7 @@ func (b *importer) hasContent(ctx context.Context, file *tree.Entry) bool {
 // snapshot imports the files of f, and publishes the copy.
 func (b *importer) snapshot(ctx context.Context, f *foreignSnapshot) (*snapshot.Snapshot, error) {
 	b.stats = report.Statistics{}
+	b.lost = nil
 	b.intake = scan.NewIntake(ctx, b.to.Store)
 	failures := b.log.Failures()
 
@@ -289,6 +292,7 @@ func (b *importer) snapshot(ctx context.Context, f *foreignSnapshot) (*snapshot.
 	s.Root = top
 	s.Stats = b.stats
 	s.Partial = s.Partial || b.log.Failures() > failures
+	s.Exceptions = s.WithLost(b.lost)
 	if err := b.publisher.Publish(ctx, &s); err != nil {
 		return nil, err
 	}
@@ -390,6 +394,7 @@ func (b *importer) readDir(
 	}
 
 	b.log.Failed(path+"/", err)
+	b.lost = append(b.lost, cmp.Or(path, "/"))
 	e.Flags |= tree.Missing
 	return nil, nil
 }
@@ -443,6 +448,7 @@ func (b *importer) file(ctx context.Context, path string, there *foreignEntry, e
 
 	// The original is unreadable or too short. The copy keeps only the metadata of the file.
 	b.stats.Bytes -= e.Size
+	b.lost = append(b.lost, path)
 	e.Flags |= tree.Missing
 	e.Content = nil
 	e.Holes = nil

@@ -7,12 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"coffer/backup/maintenance"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/test/testmount"
 	"coffer/test/testuser"
+	"coffer/upstream"
 )
 
 // TestKeepsWhatCannotBeRead: if files cannot be read, or a disk is not mounted, new snapshots keep
@@ -123,5 +125,30 @@ func TestFolderReplacesFile(t *testing.T) {
 	f.write("disk/one/two", []byte("2"))
 	if s, _ := f.backup(one); string(readAll(t, f.repo, s, "two", 0, -1)) != "2" {
 		t.Error("the new folder was not saved")
+	}
+}
+
+// Another target may still have the file, so the snapshot must say which one it lacks.
+func TestLostCopyOfUnreadFileIsAnException(t *testing.T) {
+	if !testuser.Alone(t) {
+		return
+	}
+	f := newFixture(t)
+	disk := filepath.Join(f.src, "disk")
+	must(t, os.Mkdir(disk, 0o755))
+	must(t, testmount.Mount("tmpfs", disk, "tmpfs", 0, ""))
+	f.write("letter", []byte("dear"))
+	f.write("disk/photo", random(1, 50_000))
+	f.backup()
+	must(t, testmount.Unmount(disk, 0))
+	must(t, f.repo.Store.Backend().List(t.Context(), "packs/", "", func(o upstream.Info) error {
+		return f.repo.Store.Backend().Delete(t.Context(), o.Name)
+	}))
+
+	for range 2 {
+		s, _ := f.backup(func(o *BackupOptions) { o.LossSuspectedAt = time.Now() })
+		if u, _ := s.UnreadAt("/disk/photo"); !u.Missing {
+			t.Errorf("got %+v, want the photo to be missing", s.Unread)
+		}
 	}
 }

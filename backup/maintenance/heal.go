@@ -89,7 +89,7 @@ func (m *Maintainer) giveUp(
 	for _, s := range all {
 		g := &salvager{repo: m, intake: scan.NewIntake(ctx, m.chunkStore), lost: lost}
 		next := *s
-		changed, err := g.dir(ctx, &next.Root)
+		changed, err := g.dir(ctx, "/", &next.Root)
 		g.intake.Fail(err)
 		if err := g.intake.Finish(); err != nil {
 			return done, err
@@ -105,6 +105,7 @@ func (m *Maintainer) giveUp(
 		}
 
 		next.Partial = true
+		next.Exceptions = next.WithLost(g.names)
 		if err := publisher.Replace(ctx, s, &next); err != nil {
 			return done, err
 		}
@@ -118,6 +119,7 @@ type salvager struct {
 	repo   *Maintainer
 	intake *scan.Intake
 	lost   map[chunk.ID]bool
+	names  []string // of the entries that it has marked
 }
 
 func (g *salvager) anyLost(ids []chunk.ID) bool {
@@ -126,13 +128,14 @@ func (g *salvager) anyLost(ids []chunk.ID) bool {
 
 // dir marks the lost files and directories in e as missing. If there are any, it stores the directory again and
 // updates e.
-func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err error) {
+func (g *salvager) dir(ctx context.Context, name string, e *tree.Entry) (changed bool, err error) {
 	if e.Flags&tree.Missing != 0 {
 		return false, ctx.Err()
 	}
 	entries, err := g.repo.chunkStore.Dir(ctx, e.Subtree)
 	if report.IsLost(err) {
 		e.Flags |= tree.Missing
+		g.names = append(g.names, name)
 		return true, g.intake.Dir(e, nil)
 	}
 	if err != nil {
@@ -144,9 +147,9 @@ func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err er
 		childChanged := false
 		switch child.Type {
 		case tree.Dir:
-			childChanged, err = g.dir(ctx, child)
+			childChanged, err = g.dir(ctx, tree.Join(name, child.Name), child)
 		case tree.File:
-			childChanged, err = g.file(ctx, child)
+			childChanged, err = g.file(ctx, tree.Join(name, child.Name), child)
 		}
 		if err != nil {
 			return false, err
@@ -161,7 +164,7 @@ func (g *salvager) dir(ctx context.Context, e *tree.Entry) (changed bool, err er
 }
 
 // file marks e as missing if a part of it is lost.
-func (g *salvager) file(ctx context.Context, e *tree.Entry) (changed bool, err error) {
+func (g *salvager) file(ctx context.Context, name string, e *tree.Entry) (changed bool, err error) {
 	ids, err := g.repo.chunkStore.FileIDs(ctx, e)
 	if err != nil && !report.IsLost(err) {
 		return false, err
@@ -170,6 +173,7 @@ func (g *salvager) file(ctx context.Context, e *tree.Entry) (changed bool, err e
 		return false, nil
 	}
 
+	g.names = append(g.names, name)
 	e.Flags &^= tree.Indirect | tree.Changed
 	e.Flags |= tree.Missing
 	e.Content = nil

@@ -101,12 +101,35 @@ func DateUnread(found []Unread, parent *Snapshot) []Unread {
 			// The parent may have stored what lies in a bare mount point, which is no copy of the disk.
 			u.Missing = u.Missing || (unread && earlier.Missing && !earlier.Partly && earlier.Path == u.Path)
 		}
+
+		// A path is listed again if its earlier copy turns out to be lost.
+		if first, listed := byPath[u.Path]; listed && u.Reason == Unreadable {
+			u.Reason = first.Reason
+		}
 		byPath[u.Path] = u
 	}
 
 	if parent != nil {
 		inheritOlder(byPath, parent.Unread)
 	}
+	return shortList(byPath)
+}
+
+// WithLost returns x for a copy of its snapshot that lacks the contents of the given paths, because they were damaged.
+func (x Exceptions) WithLost(names []string) Exceptions {
+	byPath := make(map[string]Unread)
+	for _, u := range x.Unread {
+		byPath[u.Path] = u
+	}
+	for _, name := range names {
+		byPath[name] = Unread{Path: name, Missing: true}
+	}
+	x.Unread = shortList(byPath)
+	return x
+}
+
+// shortList sorts the entries, after collapsing them until there are at most maxUnread.
+func shortList(byPath map[string]Unread) []Unread {
 	for len(byPath) > maxUnread {
 		collapseDeepest(byPath)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"coffer/backup/internal/chunk"
 	"coffer/backup/report"
+	"coffer/backup/snapshot"
 	"coffer/backup/tree"
 	"coffer/internal/errhint"
 )
@@ -151,6 +152,11 @@ func (s *scanner) withPreviousNames(n *dirNode, prev *tree.Entry, names []string
 		self.Flags |= tree.Changed
 		s.failed(n, "", err, missing || !isSaved(prev))
 	}
+
+	// The repository may have lost the copy that should be carried over.
+	if prev != nil && prev.Count > 0 && len(n.previous) == 0 {
+		s.coverage.addUnread(snapshot.Unread{Path: n.name(), Missing: true})
+	}
 	if missing {
 		self.Flags &^= tree.Changed
 		self.Flags |= tree.Missing
@@ -186,6 +192,7 @@ func (s *scanner) keep(n *dirNode, slot int, name string, old *tree.Entry, err e
 	case tree.File:
 		s.keepContent(e, old)
 		if e.Flags&tree.Missing != 0 {
+			s.coverage.addUnread(snapshot.Unread{Path: child.name(), Missing: true})
 			return nil
 		}
 		if n.unreadable {
