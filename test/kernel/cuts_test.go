@@ -121,7 +121,7 @@ func (s *series) plan(d *disk, mayPrune bool) string {
 	must(s.t, os.RemoveAll(s.shared(d.name+".status")))
 	command := "backup --json"
 	if len(d.promised) > 2 && mayPrune && s.random.IntN(2) == 0 {
-		command = "forget --now"
+		command = "forget --now --yes"
 		for len(d.promised) > 2 {
 			command += " " + d.promised[0].id
 			d.promised = d.promised[1:]
