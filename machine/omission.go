@@ -19,6 +19,7 @@ import (
 	"coffer/internal/durable"
 	"coffer/internal/human"
 	"coffer/internal/ignore"
+	"coffer/machine/apps"
 )
 
 // Omission is data that appears to be inside a folder, but that its backups lack. Backups record omissions in the state
@@ -88,7 +89,10 @@ func (m *Machine) isDecided(f config.Folder, o Omission) bool {
 	allowed := slices.ContainsFunc(f.AllowLeftOut, func(dir string) bool {
 		return isBelow(filepath.Join(f.Path, dir), o.Path)
 	})
-	if allowed || ignore.Folder(f.Path, f.Exclude).Excludes(rel, true) {
+
+	// A dump replaces a server's data directory, including whatever its links lead to.
+	dumped := ignore.New(apps.WithoutDumped(m.Settings, f.Path)).Excludes(rel, true)
+	if allowed || dumped || ignore.Folder(f.Path, f.Exclude).Excludes(rel, true) {
 		return true
 	}
 	return slices.ContainsFunc(m.Settings.Folders, o.isCoveredBy)

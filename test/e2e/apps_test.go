@@ -127,9 +127,7 @@ func TestDatabaseServers(t *testing.T) {
 			if got := m.outputs("coffer status || coffer add src || :", "already backed up"); strings.Contains(got, "its files") {
 				t.Errorf("with a dump: %s", got)
 			}
-
-			// There is no dump yet. The restore is incomplete for PostgreSQL, whose tablespace is only a link.
-			m.outputs("coffer backup src >/dev/null; coffer restore src --to first || [ $? = 3 ]; ls first/src", "db\n")
+			m.outputs("coffer backup src >/dev/null; coffer restore src --to first; ls first/src", "db\n") // there is no dump yet
 			m.outputs("coffer backup src/db.sql; coffer backup src", "Newly left out: ~/src/db", ": 1 file, 6 B.")
 			if got, err := m.restoreTest(); err != nil || !strings.Contains(got, "\nAn empty "+c.name+" server loaded "+c.tables+" from ~/src/db.sql") {
 				t.Errorf("rehearsal: %s, %v", got, err)
