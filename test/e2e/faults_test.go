@@ -169,7 +169,7 @@ func TestKilledAtRandom(t *testing.T) {
 				o.byDaemon()
 			default:
 				forgetting = true
-				args := []string{"forget", "--now"}
+				args := []string{"forget", "--yes", "--now"}
 				if all := o.ids(); len(all) > 2 {
 					args = append(args, all[2:]...) // the newest come first
 				}
