@@ -60,7 +60,7 @@ func (b *tab) fits(l look, name string) {
 		const menus = [...document.querySelectorAll(".menu")];
 		menus.forEach((m) => { m.open = true });
 		const outside = (e) => { const at = e.getBoundingClientRect(); return at.right > innerWidth + 1 || at.left < -1 };
-		const wide = [...document.querySelectorAll("body *")].filter((e) => outside(e) && !e.closest("pre, .versions, .skip-link, .out"));
+		const wide = [...document.querySelectorAll("body *")].filter((e) => outside(e) && !e.closest("pre, .versions, .skip, .sr, .out"));
 		menus.forEach((m) => { m.open = false });
 		wide.map((e) => e.tagName + "." + e.className).slice(0, 3).join(" ");
 	}`); wide != "" {

@@ -7,8 +7,10 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
+	"io/fs"
 	"net/http"
 	"net/url"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -23,14 +25,19 @@ import (
 	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/advice"
+	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
+	"coffer/internal/problem"
 	"coffer/machine/history"
 )
 
 //go:embed templates assets
-var files embed.FS
+var builtIn embed.FS
+
+// files holds the templates and assets. The preview of the tests reads them from the source tree instead.
+var files fs.FS = builtIn
 
 // page is a view to be rendered inside the shared frame.
 type page struct {
@@ -45,15 +52,15 @@ type page struct {
 type section struct {
 	Name, Icon string
 	Paths      []string
+	Minor      bool // it is listed at the bottom of the sidebar
 }
 
 var sections = []section{
-	{"Overview", "home", []string{"/"}},
-	{"Restore", "restore", []string{"/restore"}},
-	{"Rewind", "rewind", []string{"/rewind"}},
-	{"Settings", "settings", []string{"/settings", "/folders"}},
-	{"Activity", "activity", []string{"/activity"}},
-	{"Help", "help", []string{"/help"}},
+	{Name: "Overview", Icon: "home", Paths: []string{"/"}},
+	{Name: "Files", Icon: "folder", Paths: []string{"/restore", "/rewind", "/files"}},
+	{Name: "Settings", Icon: "settings", Paths: []string{"/settings", "/folders"}},
+	{Name: "Activity", Icon: "activity", Paths: []string{"/activity"}, Minor: true},
+	{Name: "Help", Icon: "help", Paths: []string{"/help"}, Minor: true},
 }
 
 // help shows the help page, which is built in so that it works offline and matches this version.
@@ -80,9 +87,11 @@ var messages = map[string]string{
 }
 
 // frame is the template around all views.
-var frame = sync.OnceValue(func() *template.Template {
+var frame = sync.OnceValue(parseFrame)
+
+func parseFrame() *template.Template {
 	return template.Must(template.New("frame.html").Funcs(template.FuncMap{
-		"icon": icon, "link": link, "home": home, "join": human.And, "version": coffer.Version,
+		"icon": icon, "link": link, "home": home, "name": plainName, "join": human.And, "version": coffer.Version,
 		"tone": toneClass, "anyIcon": anyIcon, "rewind": rewindLink, "number": number, "next": func(i int) int { return i + 1 },
 
 		// render replaces these three.
@@ -94,14 +103,29 @@ var frame = sync.OnceValue(func() *template.Template {
 		"ago":  func(t time.Time) string { return human.Ago(t, time.Now()) },
 		"when": func(t time.Time) string { return human.When(t, time.Now()) },
 	}).ParseFS(files, "templates/frame.html"))
-})
+}
 
-// home formats a path for display, replacing "~" with "Home".
+// homeName is what the web UI calls the home folder.
+const homeName = "Home"
+
+// home formats a path for display. A path below the home folder starts with the name of its folder, as in
+// "Pictures/Garden".
 func home(path string) string {
-	if path == "~" || strings.HasPrefix(path, "~/") {
-		path = "Home" + path[1:]
+	if filepath.IsAbs(path) {
+		path = config.FolderName(path)
 	}
-	return human.Printable(path)
+	if path == "~" {
+		return homeName
+	}
+	return human.Printable(strings.TrimPrefix(path, "~/"))
+}
+
+// plainName returns the name of a file or folder without the folders above it, such as "Pictures".
+func plainName(path string) string {
+	if path = home(path); filepath.Dir(path) == path { // a root has no other name
+		return path
+	}
+	return filepath.Base(path)
 }
 
 // link makes a URL from a path and pairs of names and values. A value is a string or a time. It leaves out empty
@@ -123,7 +147,8 @@ func link(to string, pairs ...any) string {
 type framed struct {
 	Page     page
 	URL      *url.URL
-	Sections []section
+	Sections []section // without any, the page has no navigation
+	Pulse    *pulse    // nil if no backups run here
 	Host     string
 	Done     string // see messages
 	Waiting  bool   // a flow waits for the user
@@ -135,6 +160,41 @@ type framed struct {
 	flow   func(name string, args ...string) *button
 }
 
+// pulse is the status in a few words, which the sidebar shows on every page.
+type pulse struct {
+	Icon, Tone   string
+	Text, Detail string
+	Problems     int // errors and warnings
+}
+
+func (w *Web) pulse() *pulse {
+	if w.visiting() {
+		return nil
+	}
+
+	st := withoutIncidents(w.config.Status())
+	alerts := len(w.config.Machine().Alerts())
+	p := &pulse{Icon: st.Headline.State, Problems: alerts}
+	for _, x := range st.Problems {
+		if x.Severity <= problem.Warning {
+			p.Problems++
+		}
+	}
+
+	switch state := st.Headline.State; {
+	case alerts > 0, state == "problem":
+		p.Icon, p.Tone, p.Text = "problem", "bad", "Needs you now"
+	case state == "ok":
+		p.Icon, p.Tone, p.Text = "good", "ok", "All backed up"
+		p.Detail, _, _ = strings.Cut(st.Headline.Detail, ";")
+	default:
+		p.Text = map[string]string{
+			"busy": "Backing up", "paused": "Paused", "waiting": "Waiting to back up", "empty": "Nothing backed up",
+		}[state]
+	}
+	return p
+}
+
 // render sends the page p inside the shared layout, which adds the navigation and status banners.
 func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page) {
 	run := w.rewinder.last()
@@ -142,6 +202,7 @@ func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page
 		Page:     p,
 		URL:      r.URL,
 		Sections: w.sections(),
+		Pulse:    w.pulse(),
 		Host:     w.config.Machine().Settings.Host,
 		Done:     messages[r.URL.Query().Get("done")],
 		Waiting:  w.wizard.waiting(),
@@ -254,59 +315,4 @@ func withoutName(err error) error {
 		err = next
 	}
 	return err
-}
-
-// icons holds SVG line drawings on a 24x24 grid.
-var icons = map[string]template.HTML{
-	"home":     `<path d="M3 11.5 12 4l9 7.5M5.5 9.5V20h13V9.5M10 20v-6h4v6"/>`,
-	"restore":  `<path d="M4 5v5h5M4.500 10a8 8 0 1 1-.6 4.500M12 8.500V13l3 2"/>`,
-	"rewind":   `<path d="M11.500 6.500 4 12l7.500 5.500zM20 6.500 12.500 12l7.500 5.500z"/>`,
-	"trash":    `<path d="M4.500 7h15M9.500 7V4.500h5V7M6.500 7l1 12.500h9l1-12.500"/>`,
-	"settings": `<path d="M4 7h9M17 7h3M4 17h3M11 17h9"/><circle cx="15" cy="7" r="2"/><circle cx="9" cy="17" r="2"/>`,
-	"activity": `<path d="M3 12h4l3-7 4 14 3-7h4"/>`,
-	"ok":       `<path d="M5 12.500 10 17.500 19 7"/>`,
-	"busy":     `<path d="M20 12a8 8 0 1 1-2.400-5.700M20 3.500v4h-4"/>`,
-	"waiting":  `<circle cx="12" cy="12" r="8"/><path d="M12 8v4.500l3 1.500"/>`,
-	"paused":   `<path d="M9 6v12M15 6v12"/>`,
-	"problem":  `<path d="M12 5.500v8M12 18v.1"/>`,
-	"locked":   `<rect x="5" y="11" width="14" height="9" rx="2"/><path d="M8 11V8a4 4 0 0 1 8 0v3"/>`,
-	"empty":    `<path d="M12 5v14M5 12h14"/>`,
-	"folder":   `<path d="M3 6.500h6l2 2.500h10v10.500H3z"/>`,
-	"file":     `<path d="M6 3.500h8l4 4V20.500H6zM14 3.500v4h4"/>`,
-	"photo":    `<rect x="3.500" y="4.500" width="17" height="15" rx="2"/><path d="m4 17 5-5 4 4 2.500-2.500L20 18M15.500 9v.1"/>`,
-	"film":     `<rect x="3.500" y="4.500" width="17" height="15" rx="2"/><path d="m10 9 5 3-5 3z"/>`,
-	"disk":     `<rect x="4" y="4" width="16" height="16" rx="2.500"/><path d="M4 14.500h16M16.500 17.300v.1"/>`,
-	"cloud":    `<path d="M7 18.500a4.500 4.500 0 0 1-.4-9A6 6 0 0 1 18 11a3.800 3.800 0 0 1-.5 7.500z"/>`,
-	"shield":   `<path d="M12 3.500 5 6v5.500c0 4.200 2.800 7.400 7 9 4.200-1.600 7-4.800 7-9V6zM9 12l2.200 2.200L15.200 10"/>`,
-	"print":    `<path d="M7 9V4h10v5M7 17H4V9h16v8h-3M7 14h10v6H7z"/>`,
-	"pen":      `<path d="m4 20 1-4.500L16.500 4 20 7.500 8.500 19zM14 6.500l3.500 3.500"/>`,
-	"server":   `<path d="M4 4.500h16v6H4zM4 13.500h16v6H4zM7.500 7.500v.1M7.500 16.500v.1"/>`,
-	"people":   `<circle cx="9" cy="8.500" r="3"/><path d="M3.500 19a5.500 5.500 0 0 1 11 0M15.500 5.700a3 3 0 0 1 0 5.600M17.500 14.300a5.500 5.500 0 0 1 3 4.700"/>`,
-	"key":      `<circle cx="8" cy="15.500" r="4"/><path d="m11 12.500 8.500-8.500M16 7.500l3 3"/>`,
-	"card":     `<rect x="3" y="6" width="18" height="12" rx="2"/><path d="M7 11h10M7 14.500h5"/>`,
-	"computer": `<path d="M5 5.500h14V16H5zM2.500 19h19"/>`,
-	"help":     `<circle cx="12" cy="12" r="8.500"/><path d="M9.500 9.800a2.500 2.500 0 1 1 3.700 2.200c-.8.400-1.200.900-1.200 1.600M12 16.500v.1"/>`,
-	"dot":      `<circle cx="12" cy="12" r="3.500"/>`,
-	"close":    `<path d="M6 6l12 12M18 6 6 18"/>`,
-	"search":   `<circle cx="11" cy="11" r="6.500"/><path d="m16 16 4.500 4.500"/>`,
-	"back":     `<path d="m14.500 5-7 7 7 7"/>`,
-	"forward":  `<path d="m9.500 5 7 7-7 7"/>`,
-}
-
-// icon renders the named icon, hidden from screen readers because it always accompanies text.
-func icon(name string) (template.HTML, error) {
-	// A RAW photo has the icon of a photo.
-	body, ok := icons[strings.Replace(name, "raw", "photo", 1)]
-	if !ok {
-		return "", fmt.Errorf("no icon %q", name)
-	}
-	return `<svg class="icon" viewBox="0 0 24 24" aria-hidden="true" focusable="false">` + body + `</svg>`, nil
-}
-
-// anyIcon is like icon but falls back to a neutral one if a flow asks for an unknown name.
-func anyIcon(name string) (template.HTML, error) {
-	if _, known := icons[name]; !known {
-		name = "dot"
-	}
-	return icon(name)
 }

@@ -73,7 +73,7 @@ func TestRewindWithMouse(t *testing.T) {
 	testfiles.Same(t, testfiles.Describe(t, docs), attacked)
 
 	b.clickOn("Rewind to")
-	b.reads("Home/docs is back as it was")
+	b.reads("docs is back as it was")
 	testfiles.Same(t, testfiles.Describe(t, docs, "/Replaced"), good)
 	c.Must("coffer", "backup")
 	b.clickOn("Done")

@@ -176,11 +176,11 @@ func TestRewindAfterAttack(t *testing.T) {
 	u.sees("61 files in Home look encrypted", "!Everything is backed up")
 	u.follows("Review and rewind")
 	u.sees(`data-incident="ransomware"`, "61 encrypted", "the first sign of the attack",
-		"<b>61 files</b> come back", "<b>62 files</b> are set aside", "Home/HOW TO DECRYPT.txt")
+		"<b>61 files</b> come back", "<b>62 files</b> are set aside", "HOW TO DECRYPT.txt")
 	testfiles.Same(t, u.files(), attacked)
 
 	u.rewinds(u.form("exact"))
-	u.sees("Home is back as it was", `data-state="ok"`, "61 files restored", "Home/Replaced/")
+	u.sees("Home is back as it was", `data-state="ok"`, "61 files restored", "Replaced/")
 	testfiles.Same(t, u.files("/Replaced"), good)
 	undo := u.undoForm()
 

@@ -155,7 +155,7 @@ func TestForms(t *testing.T) {
 		{"/settings", "name=when&value=at&time=12:30", `'12:30'`}, {"/settings", "name=when&value=change&time=12:30", `!'12:30'`}, {"/notify", "", "test"},
 		{"/folders/add", "path=" + s.dir + "/music&path=" + s.dir + "/films", "/films"}, {"/folders/add", "path=" + s.dir + "/films", "/films"}, {"/folders/remove", "folder=" + s.dir + "/music", "!/music"},
 		{"/folders/skip", "folder=~&patterns=*.iso%0D%0A%0D%0A+/a+b+", "['*.iso', '/a b']"},
-		{"/restore", "path=~/Recipes/cake.md&to=~/Desktop", "cake.md is in Home/Desktop"}, {"/restore/undo", "", "The last restore was undone"},
+		{"/restore", "path=~/Recipes/cake.md&to=~/Desktop", "cake.md is in Desktop"}, {"/restore/undo", "", "The last restore was undone"},
 	} {
 		form, _ := url.ParseQuery(f.form)
 		resp, body := s.post(t, c, f.path, form)
@@ -358,7 +358,7 @@ func TestSingleFile(t *testing.T) {
 	}
 	c := s.client(t)
 	_, page := s.get(t, c, "/restore")
-	link := regexp.MustCompile(`href="/\w+(/restore/file\?[^"]*)">.*>Home/Recipes/cake.md<`).FindStringSubmatch(page)
+	link := regexp.MustCompile(`href="/\w+(/restore/file\?[^"]*)">.*>Recipes/cake.md<`).FindStringSubmatch(page)
 	if link == nil {
 		t.Fatalf("no link to the file: %s", page)
 	}

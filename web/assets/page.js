@@ -63,6 +63,7 @@ async function refresh() {
   if (!("live" in page.body.dataset)) return location.reload(); // what the view has waited for has happened
   if (main.querySelector(".choose")) return; // a folder does not change while it waits
   replaceView(main, page.getElementById("main"));
+  for (const id of ["pulse", "count"]) document.getElementById(id)?.replaceWith(page.getElementById(id));
 }
 
 // update runs after each event. The wizard has its own function.
@@ -80,6 +81,7 @@ function replaceView(main, next) {
   const focused = document.activeElement.matches("main *") && document.activeElement;
   announceChanges(main, next);
   main.replaceChildren(...next.childNodes);
+  offerCopying();
   if (!focused) return;
   const same = [...main.querySelectorAll("a, button, summary")].find((e) => e.isEqualNode(focused));
   if (same) same.focus({ preventScroll: true });
@@ -249,6 +251,17 @@ function announceSlow() {
   });
 }
 announceSlow();
+
+// offerCopying shows the buttons that copy a command, which need this script.
+function offerCopying() {
+  for (const button of document.querySelectorAll("[data-copy]")) button.hidden = !navigator.clipboard;
+}
+offerCopying();
+addEventListener("click", async (e) => {
+  if (!e.target.matches("[data-copy]")) return;
+  await navigator.clipboard.writeText(e.target.previousElementSibling.textContent);
+  e.target.textContent = document.getElementById("announcer").textContent = "Copied";
+});
 
 // Centre the chosen backup in its list. scrollIntoView would also scroll the page.
 const chosenBackup = document.querySelector(".backups [aria-current]");
