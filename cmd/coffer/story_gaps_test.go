@@ -249,7 +249,7 @@ func (w *world) workOnRetired(n int) {
 	preceded := slices.ContainsFunc(w.backups, func(b *madeBackup) bool {
 		return b.maker == w.retired && b.folder == docs && !b.abandoned && w.drive(b.disk).plugged
 	})
-	if !saved || !preceded || !sameDisks || len(w.papers) > 1 || w.bothInUse {
+	if !saved || !preceded || !sameDisks || len(w.papers) > 1 || w.bothInUse || w.pc.hasRival {
 		return
 	}
 	w.backup()
@@ -276,11 +276,21 @@ func (w *world) workOnRetired(n int) {
 	}
 }
 
-// backUpRetired changes a file on the replaced machine that the record ignores, and reports whether its backup succeeds.
-func (w *world) backUpRetired() bool {
+// sitAtRetired prepares for a backup of the replaced machine, which may still be unable to read some parts.
+func (w *world) sitAtRetired() {
 	w.hadTwin = true
 	w.noteCause(twinBackup)
+	for part := range w.retired.unread {
+		for _, d := range w.drives {
+			d.causes = append(d.causes, openCause{cause: twinBackup, folder: filepath.Dir(part), part: part})
+		}
+	}
 	w.sitAt(w.retired)
+}
+
+// backUpRetired changes a file on the replaced machine that the record ignores, and reports whether its backup succeeds.
+func (w *world) backUpRetired() bool {
+	w.sitAtRetired()
 	defer w.sitAt(w.pc)
 
 	w.sequence++

@@ -82,7 +82,7 @@ const (
 type openCause struct {
 	cause
 	folder string
-	part   string // only for unreadPart
+	part   string // that the backup could not read, if any
 }
 
 // noteCause records a cause for each backup that it can affect.

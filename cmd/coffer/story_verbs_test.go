@@ -1099,6 +1099,7 @@ func (w *world) takeOverWith(disks []string, flags ...string) bool {
 	w.pc = p
 	w.picsAway = false
 	w.pcCount++
+	p.hasRival = hasGap(w.gaps(r), "other machine")
 	p.keep = w.settings().Keep
 	w.skipsRaw = slices.Contains(w.settings().Folders[0].Exclude, "*.raw")
 	w.readTargets()
@@ -1130,9 +1131,7 @@ func (w *world) startRetired(int) {
 		return
 	}
 
-	w.hadTwin = true
-	w.noteCause(twinBackup)
-	w.sitAt(w.retired)
+	w.sitAtRetired()
 	w.coffer("backup")
 	w.coffer("forget", "--now")
 	w.sitAt(w.pc)

@@ -86,6 +86,7 @@ type pc struct {
 	keep    config.Keep // the strictest rules that it has had
 
 	oldPaper bool // the user has entered a paper key that was replaced
+	hasRival bool // its recovery has found two machines in use, so it may have replaced either
 
 	replaced map[string][]string // every version that a restore has set aside or left in its backup, by absolute path
 

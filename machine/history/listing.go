@@ -149,6 +149,7 @@ func (l Listing) selected(host string) (*Listing, error) {
 	t := l.Target
 	all := l.Backups
 	machines := l.Machines()
+	replaced := l.historyNamed(host)
 
 	own := l.Own()
 	l.Host = cmp.Or(host, t.Machine.Settings.Host)
@@ -176,7 +177,7 @@ func (l Listing) selected(host string) (*Listing, error) {
 		if len(named) > 1 {
 			return nil, severalMachines(named)
 		}
-		l.Backups = nil
+		l.Backups = replaced
 		if len(named) == 1 {
 			l.Backups = named[0].Backups
 		}

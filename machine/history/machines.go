@@ -52,6 +52,17 @@ func machinesNamed(machines []*Listing, name string) []*Listing {
 	})
 }
 
+// historyNamed returns the snapshots of the machine with the given [LongName] and of its predecessors. Unlike
+// [machinesNamed], it also finds a machine that another one has replaced.
+func (l *Listing) historyNamed(name string) []*snapshot.Snapshot {
+	for _, s := range slices.Backward(l.Backups) {
+		if LongName(s) == name {
+			return snapshotsOf(policy.Lineage(l.keyed(), s))
+		}
+	}
+	return nil
+}
+
 // LongName returns an unambiguous name for the machine that made s, which consists of its host name and the first
 // digits of its ID.
 func LongName(s *snapshot.Snapshot) string { return s.Host + " " + s.History[:8] }
