@@ -132,7 +132,7 @@ func (a *App) requireApproved(u *config.User, path string, yes bool) error {
 // confirmLoad returns an error unless the user agrees.
 func (a *App) confirmLoad(ctx context.Context, question string) error {
 	if !a.Interactive {
-		return errhint.With(Usagef("the dump would replace the data in the server"), "If you want this, add --yes.")
+		return errhint.With(Usagef("the dump would replace the data in the server"), "Run the command in a terminal. "+scriptAnswer)
 	}
 
 	sure, err := a.sure(ctx, question)

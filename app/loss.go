@@ -13,6 +13,10 @@ import (
 
 var errDeclined = errhint.Reword(context.Canceled, "nothing was deleted")
 
+// scriptAnswer follows the advice to run a command in a terminal. No command that coffer suggests contains --yes, because
+// whoever pastes it would never see the question.
+const scriptAnswer = "A script can answer with --yes."
+
 // confirmDeletion shows the lines that explain a deletion, and returns nil if the user agrees or has passed --yes. The
 // error is errDeclined if the user says no, and a usage error if there is nobody to ask.
 func (a *App) confirmDeletion(ctx context.Context, yes bool, title string, lines []string) error {
@@ -24,7 +28,7 @@ func (a *App) confirmDeletion(ctx context.Context, yes bool, title string, lines
 		return nil
 	case !a.Interactive:
 		return errhint.With(Usagef("nothing was deleted, because this needs your confirmation"),
-			"Run the command in a terminal. A script can answer with --yes.")
+			"Run the command in a terminal. "+scriptAnswer)
 	}
 
 	sure, err := a.sure(ctx, title+"\n"+strings.Join(lines, "\n")+

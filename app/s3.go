@@ -163,7 +163,7 @@ func (a *App) claimEndpoint(ctx context.Context, m *machine.Machine, takeOver bo
 	}
 
 	if !takeOver && !a.Interactive {
-		return errhint.Do(err, "To stop it and continue with its objects here", action.TakeOverEndpoint)
+		return errhint.With(err, "To stop it and continue with its objects here, run the command in a terminal. "+scriptAnswer)
 	}
 	if !takeOver {
 		a.warn("%v", err)
@@ -222,7 +222,7 @@ func (a *App) confirmS3Off(ctx context.Context, s3 *config.S3) error {
 		keys = "the access keys " + human.And(names)
 	}
 	if !a.Interactive {
-		return errhint.Do(Usagef("this would delete %s", keys), "If you want this", action.DisableEndpointNow)
+		return errhint.With(Usagef("this would delete %s", keys), "Run the command in a terminal. "+scriptAnswer)
 	}
 
 	a.note("This deletes %s. To use the endpoint again, your S3 clients will need new secrets.", keys)

@@ -274,33 +274,40 @@ func TestRestoreExactRefusesFullDisk(t *testing.T) {
 	p.hasFile("files/disk/b", good)
 }
 
+// withFullDisk returns a person whose files fill more than half of a disk and have been encrypted, the original files, and
+// the command that rewinds them.
+func withFullDisk(t *testing.T) (p *person, good map[string]string, rewind []string) {
+	p = withFiles(t)
+	p.check(os.Mkdir(p.path("files/disk"), 0o700))
+	p.check(testmount.Mount("tmpfs", p.path("files/disk"), "tmpfs", 0, "size=3m"))
+	t.Cleanup(func() { p.check(testmount.Unmount(p.path("files/disk"), testmount.Detach)) })
+
+	good = make(map[string]string)
+	for i := range 9 {
+		good[fmt.Sprint("disk/", i)] = strings.Repeat(fmt.Sprint(i), lockedSize)
+	}
+	id := p.snapshotOf(good)
+	for i := range 9 {
+		p.check(os.Remove(p.path("files/disk", fmt.Sprint(i))))
+		p.write(fmt.Sprint("files/disk/", i, ".locked"), string(noiseOf(uint64(i), lockedSize)))
+	}
+	return p, good, []string{"restore", p.path("files"), "--at", id, "--exact"}
+}
+
+const lockedSize = 200 << 10
+
 // Renamed files fill two thirds of the disk. The refusal suggests a rewind that deletes only what the backup holds.
 func TestRewindMakesRoom(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Alone(t) {
 		return
 	}
-	p := withFiles(t)
-	p.check(os.Mkdir(p.path("files/disk"), 0o700))
-	p.check(testmount.Mount("tmpfs", p.path("files/disk"), "tmpfs", 0, "size=3m"))
-	defer func() { p.check(testmount.Unmount(p.path("files/disk"), testmount.Detach)) }()
-
-	const size = 200 << 10
-	good := make(map[string]string)
-	for i := range 9 {
-		good[fmt.Sprint("disk/", i)] = strings.Repeat(fmt.Sprint(i), size)
-	}
-	id := p.snapshotOf(good)
-	for i := range 9 {
-		p.check(os.Remove(p.path("files/disk", fmt.Sprint(i))))
-		p.write(fmt.Sprint("files/disk/", i, ".locked"), string(noiseOf(uint64(i), size)))
-	}
-	rewind := []string{"restore", p.path("files"), "--at", id, "--exact"}
+	p, good, rewind := withFullDisk(t)
 	p.hasGap("--discard", exitFailed, append(rewind, "--make-room")...)
 
 	p.write("files/disk/saved", "new work")
 	p.run(exitOK, "backup")
-	p.write("files/disk/unsaved", string(noiseOf(9, size)))
+	p.write("files/disk/unsaved", string(noiseOf(9, lockedSize)))
 	p.pastesHint(p.hasGap("--make-room", exitFailed, rewind...))
 	for name, text := range good {
 		p.hasFile("files/"+name, text)
@@ -309,6 +316,22 @@ func TestRewindMakesRoom(t *testing.T) {
 		t.Errorf("of the new files, Replaced has %q", kept)
 	}
 	p.run(exitFailed, "restore", "--undo")
+}
+
+func TestMakeRoomKeepsFilesWhoseBackupIsDamaged(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Alone(t) {
+		return
+	}
+	p, _, rewind := withFullDisk(t)
+	p.run(exitOK, "backup")
+	p.removeParity("target")
+	p.Sh(`find target/repo -type f -size +1M -exec shred --exact -n 0 --zero {} +`)
+
+	out, err := p.command(append(rewind, "--make-room")...).CombinedOutput()
+	if kept := strings.Count(p.Sh("find files/disk"), ".locked\n"); kept != 9 || err == nil {
+		t.Errorf("%d of 9 files are left: %v\n%s", kept, err, out)
+	}
 }
 
 // Suggested commands name a snapshot by its ID, so that they cannot fall back to an earlier one.

@@ -242,6 +242,33 @@ func TestRewindUndoesRansomware(t *testing.T) {
 	}
 }
 
+// Only the disk that is offline has the later work, which would expire without the alert.
+func TestAlertStaysOpenForOfflineLaterWork(t *testing.T) {
+	need.Slow(t)
+	p := withPhotos(t)
+	p.addSecond()
+	p.run(exitOK, "backup")
+	_, good := p.lastBackup("target")
+	p.write("files/draft", "later work")
+	p.backsUpWithout("target")
+
+	p.check(os.Rename(p.path("second"), p.path("safe")))
+	p.check(os.Remove(p.path("files/draft")))
+	p.encryptsAlbum()
+	p.says("look encrypted", exitTemporary, "backup")
+	rewind := []string{"restore", "~/files", "--at", good.ID, "--exact"}
+	p.hasGap("may have more of your later work", exitIncomplete, rewind...)
+	p.hasAlbum(".")
+	p.says("look encrypted", exitFailed, "status")
+
+	p.check(os.Rename(p.path("safe"), p.path("second")))
+	p.run(exitOK, rewind...)
+	if got := p.Sh("cat files/Later*/draft"); got != "later work" {
+		t.Errorf("the draft contains %q", got)
+	}
+	p.says("No alert is open", exitOK, "dismiss")
+}
+
 func TestRewindClosesAlertDespiteUnreadableFile(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Alone(t, testuser.NotRoot...) {

@@ -168,30 +168,52 @@ func TestOldKeyKeepsLastCopy(t *testing.T) {
 	p.hasFile("out/files/card/video", "holiday")
 }
 
-// Ransomware has also encrypted a disk inside the folder, which the user unplugs before the rewind.
+// withUnpluggedCard returns a person who has unplugged a disk inside their folder after ransomware encrypted both, and the
+// snapshot that coffer suggests.
+func withUnpluggedCard(t *testing.T) (p *person, good string) {
+	p = withPhotos(t)
+	p.Sh("mkdir disk files/card")
+	p.check(testmount.Mount("tmpfs", p.path("disk"), "tmpfs", 0, ""))
+	p.Sh("mount --bind disk files/card")
+	p.write("files/card/video", "the original")
+	p.run(exitOK, "backup")
+	p.encryptsAlbum()
+	p.write("files/card/video", string(noiseOf(99, 300)))
+	good = suggestedRewind(p.run(exitOK, "backup"))
+	p.check(testmount.Unmount(p.path("files/card"), 0))
+	return p, good
+}
+
+func TestRewindEndsAlthoughDiskIsGone(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Alone(t) {
+		return
+	}
+	p, good := withUnpluggedCard(t)
+	p.check(testmount.Unmount(p.path("disk"), 0))
+
+	rewind := []string{"restore", "~/files", "--at", good, "--exact"}
+	out := p.hasGap("coffer dismiss --missing-disk ~/files/card", exitIncomplete, rewind...)
+	p.pastesHint(out)
+	p.run(exitOK, "dismiss", "--missing-disk", "~/files/card", "--yes")
+	p.run(exitOK, rewind...)
+	p.hasAlbum(".")
+	p.hasFile("files/card/video", "the original")
+	p.says("No alert is open", exitOK, "dismiss")
+}
+
 func TestRewindLeavesOutUnpluggedDisk(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Alone(t) {
 		return
 	}
-	p := withPhotos(t)
-	p.Sh("mkdir disk files/card")
-	p.check(testmount.Mount("tmpfs", p.path("disk"), "tmpfs", 0, ""))
-	plugIn := func() { p.Sh("mount --bind disk files/card") }
-	plugIn()
-	p.write("files/card/video", "the original")
-	p.run(exitOK, "backup")
-	p.encryptsAlbum()
-	p.write("files/card/video", string(noiseOf(99, 300)))
-	good := suggestedRewind(p.run(exitOK, "backup"))
-	p.check(testmount.Unmount(p.path("files/card"), 0))
-
+	p, good := withUnpluggedCard(t)
 	p.hasGap("~/files/card was left out", exitIncomplete, "restore", "~/files", "--at", good, "--exact")
 	p.says("is not mounted", exitFailed, "restore", "~/files/card", "--at", good, "--exact")
 	p.hasAlbum(".")
 	p.lacksFile("files/card/video")
 
-	plugIn()
+	p.Sh("mount --bind disk files/card")
 	p.pastesHint(p.run(exitFailed, "status"))
 	p.hasFile("files/card/video", "the original")
 	p.says("No alert is open", exitOK, "dismiss")

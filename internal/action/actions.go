@@ -122,18 +122,16 @@ var (
 
 // The S3 endpoint.
 var (
-	EnableEndpoint     = Action{usage: "coffer s3 on"}
-	EnableEndpointAt   = Action{usage: "coffer s3 on --listen ADDRESS"}
-	TakeOverEndpoint   = Action{usage: "coffer s3 on --yes"}
-	KeepEndpointHere   = Action{usage: "coffer s3 on --here"}
-	DisableEndpoint    = Action{usage: "coffer s3 off"}
-	DisableEndpointNow = Action{usage: "coffer s3 off --yes"}
-	AddBucket          = Action{usage: "coffer s3 add NAME"}
-	AddAccessKey       = Action{usage: "coffer s3 key add"}
-	AddBucketKey       = Action{usage: "coffer s3 key add --bucket NAME"}
-	ListAccessKeys     = Action{usage: "coffer s3 key list"}
-	MoveObjects        = Action{usage: "coffer s3 move [TARGET]"}
-	CancelMove         = Action{usage: "coffer s3 move --cancel"}
+	EnableEndpoint   = Action{usage: "coffer s3 on"}
+	EnableEndpointAt = Action{usage: "coffer s3 on --listen ADDRESS"}
+	KeepEndpointHere = Action{usage: "coffer s3 on --here"}
+	DisableEndpoint  = Action{usage: "coffer s3 off"}
+	AddBucket        = Action{usage: "coffer s3 add NAME"}
+	AddAccessKey     = Action{usage: "coffer s3 key add"}
+	AddBucketKey     = Action{usage: "coffer s3 key add --bucket NAME"}
+	ListAccessKeys   = Action{usage: "coffer s3 key list"}
+	MoveObjects      = Action{usage: "coffer s3 move [TARGET]"}
+	CancelMove       = Action{usage: "coffer s3 move --cancel"}
 )
 
 // The container image.

@@ -36,12 +36,10 @@ func (h *History) spareMissingDisks(plan Plan, o RestoreOptions) (Plan, error) {
 				"Connect or mount it, and try again. If it is gone and you want its files in its place, add --force.")
 		}
 
-		holder := partOf(plan.Parts, disk)
 		plan.Gaps = append(plan.Gaps, report.Gap{
 			Kind: report.NotMounted,
 			Text: fmt.Sprintf("%s was left out, because its disk is not mounted.", name),
-			Hint: advice.Say("Connect or mount the disk, and repeat this.").
-				Do("If it is gone, put its files in its place", h.restoreFrom(action.RestoreBackup, o, disk, holder.Backup.ID)),
+			Hint: h.missingDiskHint(disk, partOf(plan.Parts, disk), o),
 		})
 
 		plan.Parts = slices.DeleteFunc(plan.Parts, func(p Part) bool { return choose.Within(disk, p.Path) })
@@ -52,6 +50,18 @@ func (h *History) spareMissingDisks(plan Plan, o RestoreOptions) (Plan, error) {
 		}
 	}
 	return plan, nil
+}
+
+// missingDiskHint says how to get the files that a restore of p has left out because their disk is not mounted.
+func (h *History) missingDiskHint(disk string, p Part, o RestoreOptions) advice.Hint {
+	hint := advice.Say("Connect or mount the disk, and repeat this.").
+		Do("If it is gone, put its files in its place", h.restoreFrom(action.RestoreBackup, o, disk, p.Backup.ID))
+
+	// The warning that has led to this restore stays for as long as coffer waits for the disk.
+	if o.Exact || o.Missing {
+		hint = hint.Do("Then stop waiting for it, and repeat this", action.GiveUpDisk.For(config.FolderName(disk)))
+	}
+	return hint
 }
 
 // skipMissingDisks changes the restore options r to leave the named directories of the snapshot alone.

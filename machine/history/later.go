@@ -24,6 +24,7 @@ import (
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/internal/human"
+	"coffer/internal/ignore"
 	"coffer/machine"
 )
 
@@ -66,19 +67,31 @@ func (s *survey) laterSnapshots(ctx context.Context, p Part) (later []*snapshot.
 		s.everything = everything
 	}
 
+	reachable := map[[32]byte]bool{p.Backup.Root.Subtree: true}
+	var offline []choose.Backup
 	for _, b := range slices.Backward(s.everything.backups()) {
 		switch {
 		case b.Source != p.Backup.Source || b.Top != Top(p.Backup) || b.Single || !b.Order().After(p.Backup.Order()):
 		case b.Offline == "":
 			later = append(later, b.Snapshot)
-		case b.Root.Subtree != p.Backup.Root.Subtree:
-			s.laterNotes = append(s.laterNotes, report.Gap{
+			reachable[b.Root.Subtree] = true
+		default:
+			offline = append(offline, b)
+		}
+	}
+
+	// This gap keeps the alert open, so that those snapshots do not expire when their target returns.
+	for _, b := range offline {
+		if !reachable[b.Root.Subtree] {
+			s.laterGaps = append(s.laterGaps, report.Gap{
 				Kind: report.Offline,
 				Text: fmt.Sprintf("%q is not connected, and may have more of your later work.", b.Offline),
-				Hint: advice.Say("If you miss any, connect it once this computer is clean, and repeat the rewind."),
+				Hint: advice.Say("Connect it once this computer is clean, and repeat this.").
+					Do("If it is gone", action.RemoveTarget.For(b.Offline)),
 			})
 		}
 	}
+	s.laterGaps = report.Distinct(s.laterGaps)
 	return later, nil
 }
 
@@ -115,8 +128,8 @@ func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, lat
 			aside := s.aside[file]
 			if (aside != nil || !available[v.content]) && isAt(ctx, repo.Browser, &v.entry, file) {
 				available[v.content] = true
-				if aside != nil && !v.in.Temporary() {
-					aside.saved = aside.saved || (repo.Has(ctx, &v.entry) && aside.looksEncrypted())
+				if aside != nil && !aside.saved() && !v.in.Temporary() && repo.Has(ctx, &v.entry) && aside.looksEncrypted() {
+					aside.backup = &v
 				}
 			}
 			for _, dir := range earlier {
@@ -182,13 +195,14 @@ func (s *survey) laterVersions(
 	})
 
 	versions = make(map[string][]laterFile)
+	excluded := ignore.New(r.Exclude)
 	for _, x := range later {
 		otherKey := hasOtherKey(x)
 		err := walk.Walk(ctx, s.everything.Repository(x).Browser, x, top, func(file string, e *tree.Entry) {
 			name, _ := pathIn(x, file)
 			v := laterFile{in: x, name: name[1:], entry: *e, content: snapshot.ContentOf(e)}
 			known := slices.ContainsFunc(versions[file], func(other laterFile) bool { return other.content == v.content })
-			if known || e.Size == 0 || !choose.Within(p.Path, file) || skips(r, v.name) {
+			if known || e.Size == 0 || !choose.Within(p.Path, file) || skips(r, excluded, v.name) {
 				return
 			}
 			if otherKey && unwritten[stamp{file, e.Size, e.Mtime}] {
@@ -201,10 +215,11 @@ func (s *survey) laterVersions(
 	return versions, restored, failed
 }
 
-// skips reports whether a restore with the options r leaves out the named file, or a directory above it.
-func skips(r restore.Options, file string) bool {
+// skips reports whether a restore with the options r leaves out the named file, or a directory above it. excluded is the
+// compiled form of r.Exclude.
+func skips(r restore.Options, excluded ignore.Rules, file string) bool {
 	for name := file; name != "."; name = path.Dir(name) {
-		if r.Skip(name, name != file) {
+		if isDir := name != file; r.Skip(name, isDir) || excluded.Match(name, isDir) {
 			return true
 		}
 	}

@@ -143,7 +143,7 @@ func (h *History) Preview(ctx context.Context, o RestoreOptions) (Preview, error
 	writes := s.Missing.Count > 0 || (!o.Missing && s.Withheld.Count+s.Differing.Count > 0)
 	gaps, notes := h.lesserFindings(plan.Parts, o, writes)
 	s.Gaps = append(gaps, s.Gaps...)
-	s.Notes = slices.Concat(plan.Notes, notes, report.Distinct(s.laterNotes))
+	s.Notes = slices.Concat(plan.Notes, notes)
 	return s.Preview, nil
 }
 
@@ -183,7 +183,6 @@ type survey struct {
 	later      []laterFile
 	laterNeed  map[string]int64 // like need
 	laterGaps  []report.Gap
-	laterNotes []report.Gap
 }
 
 func (h *History) newSurvey() *survey {
@@ -317,7 +316,7 @@ func (s *survey) findShortages() error {
 
 	for _, f := range s.aside {
 		sum := bySize[s.disks[f.disk]]
-		if f.saved {
+		if f.saved() {
 			sum.Saved += blocksOf(f.entry.Size)
 		} else {
 			sum.Unsaved += blocksOf(f.entry.Size)

@@ -2,7 +2,9 @@ package history
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"io"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -16,8 +18,13 @@ type asideFile struct {
 	path  string
 	disk  string     // see [restore.Difference.Disk]
 	entry tree.Entry // as the survey found it
-	saved bool       // a reachable snapshot holds it, and it looks encrypted; intact work must outlast the snapshots
+
+	// backup is the same content in a reachable snapshot. It is set only if the file looks encrypted, because intact work
+	// must outlast the snapshots.
+	backup *laterFile
 }
+
+func (f *asideFile) saved() bool { return f.backup != nil }
 
 // noteAside records a file that the rewind would set aside, if deleting it would free space. It has to be examined before
 // it is compared with any snapshot, so that [asideFile.remove] notices every later change.
@@ -59,21 +66,21 @@ type Deleted struct {
 
 // makeRoom resolves the survey's shortages by deleting as few of the set-aside files as necessary, as far as the options
 // allow. It then gives up the later work that still does not fit.
-func (s *survey) makeRoom(o RestoreOptions) (deleted Deleted) {
+func (s *survey) makeRoom(ctx context.Context, o RestoreOptions) (deleted Deleted) {
 	for _, short := range s.Shortages {
 		// Directories, temporary files and the undo log need space too.
 		margin := short.Need/50 + 256<<10
 		lacking := short.Need + margin - short.Free
 
 		for _, f := range s.expendable(short.disk, o) {
-			if lacking <= 0 || (!f.saved && lacking <= short.Later) {
+			if lacking <= 0 || (!f.saved() && lacking <= short.Later) {
 				break
 			}
-			if f.remove() != nil {
+			if (f.saved() && s.readBack(ctx, f.backup) != nil) || f.remove() != nil {
 				continue // the rewind moves it to Replaced as usual
 			}
 			lacking -= blocksOf(f.entry.Size)
-			if f.saved {
+			if f.saved() {
 				deleted.Saved.add(f.path, f.entry.Size)
 			} else {
 				deleted.Unsaved.add(f.path, f.entry.Size)
@@ -86,18 +93,29 @@ func (s *survey) makeRoom(o RestoreOptions) (deleted Deleted) {
 	return deleted
 }
 
+// readBack reads all of v from its target, because the index also lists data that has been damaged since.
+func (s *survey) readBack(ctx context.Context, v *laterFile) error {
+	defer s.everything.holder(v.in).Target.DiskUse().Hold()()
+	content, err := s.everything.Repository(v.in).ReadFile(ctx, v.in, "/"+v.name)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, content)
+	return err
+}
+
 // expendable returns the set-aside files on a disk that the options allow a rewind to delete. Those that a snapshot holds
 // come first. Within each group, the files that the user is least likely to want come first: those that look encrypted,
 // and then the most recently changed.
 func (s *survey) expendable(disk int64, o RestoreOptions) []*asideFile {
 	files := slices.DeleteFunc(slices.Collect(maps.Values(s.aside)), func(f *asideFile) bool {
-		allowed := o.Discard || (o.MakeRoom && f.saved)
+		allowed := o.Discard || (o.MakeRoom && f.saved())
 		return !allowed || s.disks[f.disk] != disk
 	})
 
 	ranks := make(map[*asideFile]int, len(files))
 	for _, f := range files {
-		if !f.saved {
+		if !f.saved() {
 			ranks[f] += 2
 		}
 		if !f.looksEncrypted() {

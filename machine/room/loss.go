@@ -89,7 +89,9 @@ func takeInventory(ctx context.Context, t *machine.Target) (all inventory, err e
 			}
 		}
 
-		own, honest, isExpired := idsOf(repo.Own(snapshots)), idsOf(repo.WithoutForged(snapshots)), idsOf(expired)
+		own := idsOf(repo.Own(snapshots))
+		honest := idsOf(repo.WithoutForged(snapshots))
+		isExpired := idsOf(expired)
 		for _, s := range slices.Backward(snapshots) {
 			lasting := honest[s.ID] && !isExpired[s.ID] && !s.Temporary()
 			all = append(all, stored{Snapshot: s, repo: repo, own: own[s.ID], lasting: lasting})
@@ -223,7 +225,9 @@ func (a *assessment) loss() (l Loss) {
 	}
 	maps.DeleteFunc(a.removed, func(v version, _ []identity) bool { return a.kept[v.content] })
 
-	gone, versions, unchanged := make(sizes), make(sizes), make(sizes)
+	gone := make(sizes)
+	versions := make(sizes)
+	unchanged := make(sizes)
 	here := make(map[uint64]bool) // the contents that this computer has
 	changed := make(map[version]bool)
 	for v, saved := range a.removed {

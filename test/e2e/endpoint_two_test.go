@@ -40,7 +40,7 @@ func TestTwoEndpoints(t *testing.T) {
 		}
 		must(t, store(anna, "first"))
 		check(anna, ben)
-		if _, said, code := ben.Run("coffer", "s3", "on"); code == 0 || !strings.Contains(said, "coffer s3 on --yes") {
+		if _, said, code := ben.Run("coffer", "s3", "on"); code == 0 || !strings.Contains(said, "answer with --yes") {
 			t.Errorf("a second endpoint: exit status %d, %s", code, said)
 		}
 		ben.Must("coffer", "s3", "on", "--yes")
