@@ -37,6 +37,9 @@ type Difference struct {
 	OldSize int64  // size of the existing file
 	Disk    string // the destination, or the mount point inside it that contains Path
 
+	// Newer is set if a Modified file has a later modification time in the snapshot than in the destination.
+	Newer bool
+
 	// Conflict is set if an Absent file must not be added without replacing existing ones.
 	Conflict Conflict
 }
@@ -252,9 +255,11 @@ func (p previewer) compare(d place, e *tree.Entry, name string, siblings []tree.
 	case p.isOwn(&old):
 	case d.wasEmptied(e, &old):
 		diff.Kind = Absent
+		diff.Conflict = d.conflict
 		p.visit(diff)
 	case !p.isUnchanged(d, *e, &old):
 		diff.OldSize = old.Size
+		diff.Newer = e.Mtime.Sec > old.Mtime.Sec
 		p.visit(diff)
 	case e.Type == tree.File && !p.hasOwner(d.outDir, &old, p.owners.users.find(e.UID)):
 		diff.Kind = WrongOwner
@@ -283,14 +288,14 @@ func (d place) stat(name string) (e tree.Entry, err error) {
 }
 
 // wasEmptied reports whether the existing file old in d is the saved file e, cut to zero bytes. That excludes the files
-// that Git and SQLite leave empty in normal use.
+// that SQLite leaves empty in normal use.
 func (d place) wasEmptied(e, old *tree.Entry) bool {
 	if e.Type != tree.File || e.Size == 0 || old.Type != tree.File || old.Size > 0 {
 		return false
 	}
 	_, isLog := osfs.DatabaseOf(old.Name)
 	hasLog := slices.ContainsFunc(osfs.Logs, func(suffix string) bool { return d.statRegular(old.Name+suffix).Size > 0 })
-	return d.conflict.Kind == "" && !isLog && !hasLog
+	return !isLog && !hasLog
 }
 
 // isUnchanged reports whether an existing file in d has the same type and content as the snapshot entry e.

@@ -165,6 +165,14 @@ func TestSkippedFilesWereNotDeleted(t *testing.T) {
 	p.run(exitOK, "restore", p.path(album))
 }
 
+// Old files must not be added to a Git repository, but the user has to learn that they are still empty.
+func TestEmptiedFilesOfGitAreReported(t *testing.T) {
+	p := withFiles(t)
+	id := p.snapshotOf(map[string]string{"code/.git/HEAD": "ref: refs/heads/main", "code/.git/objects/ab/cd": "a commit"})
+	p.write("files/code/.git/objects/ab/cd", "")
+	p.hasGap("Get a complete copy", exitIncomplete, "restore", "~/files", "--at", id, "--missing")
+}
+
 // A sync client cuts files to zero bytes, and the backups go on.
 func TestEmptiedFilesComeBack(t *testing.T) {
 	need.Slow(t)

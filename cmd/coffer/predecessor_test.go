@@ -131,6 +131,33 @@ func TestNewerDiskTurnsUp(t *testing.T) {
 	third.hasRestoredEverything()
 }
 
+// The first answer replaces nothing, so it must not end the question while the late disk has a newer version.
+func TestNewerVersionOnLateDisk(t *testing.T) {
+	need.Slow(t)
+	old := withFiles(t)
+	old.addSecond()
+	old.write("files/thesis", "first draft")
+	old.Sh("touch -d yesterday files/thesis")
+	old.run(exitOK, "backup")
+	old.write("files/thesis", "final version")
+	old.backsUpWithout("target")
+	_, last := old.lastBackup("second")
+
+	old.Sh("mv second away")
+	next, _ := old.successor(exitIncomplete)
+	old.Sh("mv away second")
+	next.run(exitOK, "backup")
+
+	restore := []string{"restore", "~/files", "--at", last.ID}
+	next.hasGap("a newer version of 1 file", exitIncomplete, append(restore, "--missing")...)
+	next.hasFile("files/thesis", "first draft")
+	next.hasUnrestored()
+
+	next.run(exitOK, restore...)
+	next.hasFile("files/thesis", "final version")
+	next.hasRestoredEverything()
+}
+
 func TestPredecessorKeepsRunning(t *testing.T) {
 	need.Slow(t)
 	monitor := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))

@@ -542,7 +542,7 @@ func (w *world) judgeMentioned(problems problem.List) {
 }
 
 // answer matches the commands with which the user can answer a question about unrestored files.
-var answer = regexp.MustCompile(restoreAdvice.String() + `|coffer (dismiss --unrestored \S+)`)
+var answer = regexp.MustCompile(restoreAdvice.String() + "|" + adviceToDecline.String())
 
 // answerStatus makes a backup on a new machine, and answers each question of its status about unrestored files. The digit
 // selects the answer: get the missing files, restore everything, or ignore the backup. No question may return.

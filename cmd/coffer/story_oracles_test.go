@@ -129,7 +129,7 @@ func (w *world) explainsGap(g report.Gap) bool {
 	case "nothing missing":
 		return true // the verb restoreMissing compares the files
 	case "withheld":
-		return strings.Contains(g.Text, gitFolder)
+		return strings.Contains(g.Text, gitFolder) || strings.Contains(g.Text, "a newer version") && w.explainsUnrestored()
 	case "deleted":
 		hasDeleted := w.hasDeleted() || !w.logDeleted.IsZero() // the moments lack the busy log
 		return w.explainsLoss() || w.massChange || w.hadThumbnails || hasDeleted
@@ -287,6 +287,9 @@ func (w *world) explainsFailure(target, folder string) bool {
 
 // restoreAdvice matches a command in a hint that gets files back. The paths in stories need no quotes.
 var restoreAdvice = regexp.MustCompile(`coffer (restore(?: (?:--at [0-9a-f]+|--from '[^']+'|--from \S+|--[a-z][a-z-]*|[~/]\S*[^\s.]))+)`)
+
+// adviceToDecline matches the command that ends a question about a predecessor's backup.
+var adviceToDecline = regexp.MustCompile(`coffer (dismiss --unrestored \S+)`)
 
 // adviceToAdd matches the first step of a hint whose backup is on a disk that the settings lack.
 var adviceToAdd = regexp.MustCompile(`First add "(\w+)" again`)
@@ -451,6 +454,13 @@ func (w *world) follow(command string) []report.Gap {
 
 	if slices.Contains(args, "--at") {
 		w.noteReplaced(r)
+	}
+
+	// The user knows now which files were left out, and does without them.
+	for _, g := range gaps {
+		if command := adviceToDecline.FindStringSubmatch(g.Hint.String()); g.Kind == "withheld" && command != nil {
+			w.coffer(splitCommand(command[1])...)
+		}
 	}
 	if w.seat == w.pc {
 		w.adopt()

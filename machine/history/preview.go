@@ -33,6 +33,8 @@ type Preview struct {
 
 	Conflicts []Conflict `json:"conflicts,omitempty"` // why files are withheld
 
+	newer FileSet // the differing files that were modified later in the snapshot than here
+
 	Obstacles
 
 	// Gaps are the known reasons why the restore would be incomplete.
@@ -271,6 +273,9 @@ func (s *survey) count(d restore.Difference) {
 		s.Extra.add(d.Path, d.OldSize)
 	case d.Kind == restore.Modified || d.Kind == restore.WrongOwner:
 		s.Differing.add(d.Path, d.Size)
+		if d.Newer {
+			s.newer.add(d.Path, d.Size)
+		}
 	case d.Conflict.Kind == "":
 		s.Missing.add(d.Path, d.Size)
 	default:
@@ -369,6 +374,10 @@ func (h *History) missingGaps(s *survey, parts []Part, o RestoreOptions) []repor
 		gaps = append(gaps, gap)
 	}
 
+	if s.newer.Count > 0 && h.inherits(parts[0], o) {
+		gaps = append(gaps, h.newerThereGap(s.newer, parts[0], o))
+	}
+
 	// A predecessor's backup is restored to make sure that nothing is missing, so that is no failure.
 	if s.Missing.Count+s.Withheld.Count+len(s.failed) == 0 && len(parts) > 0 && !h.inherits(parts[0], o) {
 		name := config.FolderName(o.Path)
@@ -379,6 +388,20 @@ func (h *History) missingGaps(s *survey, parts []Part, o RestoreOptions) []repor
 		})
 	}
 	return gaps
+}
+
+// newerThereGap reports the files that a restore of missing files leaves alone although p, which is a predecessor's backup,
+// has later versions. Those would expire with it.
+func (h *History) newerThereGap(newer FileSet, p Part, o RestoreOptions) report.Gap {
+	restore := h.restoreFrom(action.RestoreBackup, o, o.Path, p.Backup.ID)
+	return report.Gap{
+		Kind: report.Withheld,
+		Text: fmt.Sprintf("That backup has a newer version of %s that you already have, such as %s.",
+			human.Count(newer.Count, "file"), config.FolderName(newer.Paths[0])),
+		Hint: advice.Do("Get a copy to compare", restore.With(action.To("DIR"))).
+			Do("Or restore all of it, which sets differing files aside", restore).
+			Do("Once you have what you need", action.IgnoreUnrestored.For(config.FolderName(p.Path))),
+	}
 }
 
 // partOf returns the part of a restore plan that covers path. If several do, the most deeply nested one wins. If none

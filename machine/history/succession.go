@@ -219,14 +219,14 @@ func (h *History) recordInherited(ctx context.Context, plan Plan, o RestoreOptio
 }
 
 // hasAllOf reports whether an in-place restore has brought back all that it can of p. With --missing, the user has chosen to
-// keep the files that differ, and is told how many there are.
+// keep the files that differ, unless p has later versions of them.
 func (r *Restored) hasAllOf(p Part, o RestoreOptions) bool {
 	// A path may have been resolved or renamed, so one that belongs to no part counts for all.
 	belongs := func(path string) bool {
 		name, inside := p.chosen.Backup.Inside(filepath.FromSlash(path))
 		return !choose.Within(o.Path, filepath.FromSlash(path)) || (inside && !p.Skips(name, true))
 	}
-	if o.Missing && slices.ContainsFunc(r.Before.Withheld.Paths, belongs) {
+	if o.Missing && slices.ContainsFunc(slices.Concat(r.Before.Withheld.Paths, r.Before.newer.Paths), belongs) {
 		return false
 	}
 	return !slices.ContainsFunc(r.Failed, func(f report.FileError) bool {
