@@ -455,12 +455,16 @@ func (a *App) putFolderBack(
 	r, err := h.Restore(ctx, history.RestoreOptions{
 		Path:     folder.Path,
 		At:       at,
+		Later:    !at.IsZero(),
 		Command:  "recover",
 		Unnamed:  true,
 		More:     true,
 		Progress: meter.Update,
 	})
 	meter.Stop()
+	if note, ok := laterWorkNote(r.Later); ok {
+		r.Notes = append(r.Notes, note)
+	}
 
 	// Use the result even on error, since everything but a nested source may have been written.
 	back.gaps = append(back.gaps, r.Gaps...)

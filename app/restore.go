@@ -358,13 +358,9 @@ func (a *App) reportRewound(r history.Restored) {
 		a.warn("To make room, coffer deleted %s (%s) that may be in no backup.", human.Count(set.Count, "file"), human.Size(set.Bytes))
 	}
 
-	if r.Later.Files > 0 {
-		var folders []string
-		for _, dir := range r.Later.Folders {
-			folders = append(folders, config.FolderName(dir))
-		}
-		a.detail("Later backups have other versions of %s, which are now in %s", human.Count(r.Later.Files, "file"), human.And(folders))
-		a.detail("Look there for the work that you did since. Open no programs from there.")
+	if note, ok := laterWorkNote(r.Later); ok {
+		a.detail("%s", note.Text)
+		a.detail("%s", note.Hint)
 	}
 	if r.ClosedAlert {
 		a.next(advice.Do("The malware may have copied your backup key, so replace it", action.ReplaceKey))
@@ -458,4 +454,18 @@ func (a *App) UndoRestore(m *machine.Machine, force bool) (*RestoreResult, error
 	partly := fmt.Sprintf("Only part of the last restore was undone: %s back.", isOrAre(len(back), "file"))
 	gaps := history.FailedGaps(stay)
 	return &RestoreResult{Outcome: OutcomeOf(gaps), Undone: back}, a.conclude(done, partly, gaps)
+}
+
+// laterWorkNote says where the later work is, if there is any.
+func laterWorkNote(later history.LaterWork) (note report.Gap, ok bool) {
+	var folders []string
+	for _, dir := range later.Folders {
+		folders = append(folders, config.FolderName(dir))
+	}
+	return report.Gap{
+		Kind: report.LaterWork,
+		Text: fmt.Sprintf("Later backups have other versions of %s, which are now in %s",
+			human.Count(later.Files, "file"), human.And(folders)),
+		Hint: advice.Say("Look there for the work that you did since. Open no programs from there."),
+	}, later.Files > 0
 }

@@ -46,6 +46,7 @@ const (
 // Another snapshot may be a better choice.
 const (
 	Newer        GapKind = "newer"         // it has newer files
+	LaterWork    GapKind = "later work"    // its other versions were put in a separate folder; this is only ever a note
 	Unrestored   GapKind = "unrestored"    // a previous machine made it, and its successor has not restored it
 	Deleted      GapKind = "deleted"       // it has files that were deleted afterwards
 	Ransomware   GapKind = "ransomware"    // it has the originals of files that look encrypted

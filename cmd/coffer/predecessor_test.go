@@ -217,6 +217,7 @@ func TestAlertsOutliveTheMachine(t *testing.T) {
 		old.write(fmt.Sprintf("files/letters/%d.txt", i), fmt.Sprint("letter ", i))
 	}
 	old.run(exitOK, "backup")
+	old.write("files/draft", "later work")
 	old.encryptsAlbum()
 	old.says("look encrypted", exitOK, "backup")
 
@@ -227,6 +228,7 @@ func TestAlertsOutliveTheMachine(t *testing.T) {
 	}
 	cautious.pastesHint(cautious.hasUnrestored()[0])
 	cautious.hasAlbum(".")
+	cautious.hasLaterWork("draft", "later work")
 	cautious.hasRestoredEverything()
 
 	next, _ := old.successor(exitIncomplete)

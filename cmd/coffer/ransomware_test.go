@@ -263,9 +263,7 @@ func TestAlertStaysOpenForOfflineLaterWork(t *testing.T) {
 
 	p.check(os.Rename(p.path("safe"), p.path("second")))
 	p.run(exitOK, rewind...)
-	if got := p.Sh("cat files/Later*/draft"); got != "later work" {
-		t.Errorf("the draft contains %q", got)
-	}
+	p.hasLaterWork("draft", "later work")
 	p.says("No alert is open", exitOK, "dismiss")
 }
 
@@ -376,6 +374,7 @@ func TestIgnoredAlertHidesNoDeletion(t *testing.T) {
 
 func TestRecoverOffersEarlierTime(t *testing.T) {
 	p := withPhotos(t)
+	p.write("files/draft", "later work")
 	p.encryptsAlbum()
 	p.run(exitOK, "backup")
 
@@ -384,8 +383,19 @@ func TestRecoverOffersEarlierTime(t *testing.T) {
 	s.Answers(wasStolen, "n", "Put your files back now?", "y")
 	s.Reads(`Which backup of ~/files do you want(?s:.*)look encrypted(?s:.*)1  The one from before that(?s:.*)> `)
 	s.Types("1")
-	s.Sees("✓ Your files are back.")
+	s.Reads(`Later backups have other versions of 1 file(?s:.*)✓ Your files are back`)
 	next.hasAlbum("")
+	next.hasLaterWork("draft", "later work")
+}
+
+// hasLaterWork requires that the later work consists of one file.
+func (p *person) hasLaterWork(name, want string) {
+	p.t.Helper()
+	found, _ := filepath.Glob(p.path("files/Later work */*"))
+	if len(found) != 1 || filepath.Base(found[0]) != name {
+		p.t.Fatalf("the later work is %q, want only %s", found, name)
+	}
+	p.hasFile(strings.TrimPrefix(found[0], p.home), want)
 }
 
 // Most files of a home are in hidden folders, and a shell writes its history after the deletion.

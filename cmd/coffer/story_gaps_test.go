@@ -597,7 +597,9 @@ func (w *world) answerStatus(n int) {
 		}
 	}
 	for _, path := range wanted {
-		if n%3 != 2 && after[path] == "" {
+		folder, name, _ := strings.Cut(path, "/")
+		later, _ := filepath.Glob(filepath.Join(w.pc.home, folder, "Later work *", name))
+		if n%3 != 2 && after[path] == "" && len(later) == 0 {
 			w.complain("a file is missing after the advice of the status", "%s", path)
 		}
 	}

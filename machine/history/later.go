@@ -32,6 +32,9 @@ import (
 // an attack those files are often encrypted, although a later snapshot has them intact. The rewind therefore also
 // restores the later work: for each file, the newest version in a later snapshot that is neither on the disk nor in the
 // rewind's own snapshot. That rule needs no guess about which content is the good one.
+//
+// A new machine gets the later work too when it passes over its predecessor's last backups on coffer's advice. Since its disk
+// has none of the encrypted files, it leaves out those that look encrypted, which might otherwise be all files once more.
 
 // LaterWork says where a rewind has put the later work.
 type LaterWork struct {
@@ -153,7 +156,8 @@ func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, lat
 			// If the disk no longer has the encrypted version, that one is the newest. The newest version that does not
 			// look encrypted is then offered as well, so a wrong guess only adds a file.
 			noise := v.entry.Flags&tree.Noise != 0
-			if (i == 0 || !noise) && !offered[v.content] {
+			newest := i == 0 && (r.Exact || v.in.Alert == nil)
+			if (newest || !noise) && !offered[v.content] {
 				chosen[file] = true
 				s.later = append(s.later, v)
 				s.Later.add(file, v.entry.Size)

@@ -257,7 +257,7 @@ func (s *survey) addPart(ctx context.Context, p Part, r restore.Options, o Resto
 		}
 	})
 	s.failed = append(s.failed, failed...)
-	if err == nil && o.rewinds() && !p.Backup.Single {
+	if err == nil && o.wantsLater() && !p.Backup.Single {
 		s.findLater(ctx, p, r)
 	}
 	return err

@@ -239,6 +239,18 @@ func (h *History) inherits(p Part, o RestoreOptions) bool {
 	return o.To == "" && h.Machine.Visit == nil && p.chosen.Backup.OnDisk() && h.Machine.Memory().Self().Succeeds(p.Backup)
 }
 
+// declinesAttacked reports whether restoring p ends the question about a later backup of a predecessor that has a
+// ransomware alert.
+func (h *History) declinesAttacked(ctx context.Context, p Part, o RestoreOptions) bool {
+	if !o.Missing || !h.inherits(p, o) {
+		return false
+	}
+
+	// Whatever cannot be read here has not been suggested either.
+	all, _ := FindUnrestored(ctx, h.Machine)
+	return slices.ContainsFunc(all, func(u Unrestored) bool { return u.Clean != nil && u.Clean.ID == p.Backup.ID })
+}
+
 // isMounted reports whether a disk is mounted where the named directory of p's snapshot belongs on this machine.
 func (p Part) isMounted(name string) bool {
 	return isMountPoint(filepath.Join(p.chosen.Backup.Top, name))
@@ -247,7 +259,8 @@ func (p Part) isMounted(name string) bool {
 // recordRestored adds the named path of p's snapshot to what is settled, until [Undo] reverts that.
 //
 // A restore of a whole source also settles the same machine's other backups within reach, if they have nothing more to
-// offer. By choosing an earlier backup, the user declines the later ones, and so does filling in from one before an attack.
+// offer. By choosing an earlier backup, the user declines the later ones, and so does filling in from one before an attack,
+// which has restored their later work.
 func (h *History) recordRestored(ctx context.Context, p Part, name string, o RestoreOptions) error {
 	var others []choose.Backup
 	if name == "/" {
@@ -260,7 +273,7 @@ func (h *History) recordRestored(ctx context.Context, p Part, name string, o Res
 	var also []choose.Gap
 	for range len(others) {
 		gaps := slices.DeleteFunc(choose.Unrestored(ctx, self, p.Backup.Source, others), func(g choose.Gap) bool {
-			beforeAttack := g.Other.Alert != nil && !p.Backup.Order().After(g.Other.Alert.BeforeOrder)
+			beforeAttack := o.wantsLater() && g.Other.Alert != nil && !p.Backup.Order().After(g.Other.Alert.BeforeOrder)
 			declined := beforeAttack || (declines && g.Other.Order().After(p.Backup.Order()))
 			return !declined && !p.chosen.Supersedes(ctx, g)
 		})
