@@ -108,6 +108,13 @@ func entryOf(e *tree.Entry) Entry {
 // directory that the backup could not read, find returns that directory instead of an error, so that the files inside
 // it are not mistaken for deleted.
 func (r *Browser) find(ctx context.Context, s *Snapshot, name string) (tree.Entry, error) {
+	return findWith(s, name, func(dir chunk.ID, name string) (tree.Entry, error) {
+		return r.chunkStore.Child(ctx, dir, name)
+	})
+}
+
+// findWith is like [Browser.find], with a function in place of [store.Store.Child].
+func findWith(s *Snapshot, name string, childOf func(dir chunk.ID, name string) (tree.Entry, error)) (tree.Entry, error) {
 	e := s.Root
 	for _, part := range tree.Split(name) {
 		if e.Type != tree.Dir {
@@ -117,7 +124,7 @@ func (r *Browser) find(ctx context.Context, s *Snapshot, name string) (tree.Entr
 			break
 		}
 
-		child, err := r.chunkStore.Child(ctx, e.Subtree, part)
+		child, err := childOf(e.Subtree, part)
 
 		// Only the bare error means an unknown name. A wrapped error means that the directory is lost.
 		if err == report.ErrNotExist {

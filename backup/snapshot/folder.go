@@ -1,0 +1,193 @@
+package snapshot
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"coffer/backup/internal/chunk"
+	"coffer/backup/internal/store"
+	"coffer/backup/report"
+	"coffer/backup/tree"
+)
+
+// FolderCache remembers what a [FolderScan] has found. Its keys are IDs of directory contents, so it is never out of date
+// and can serve several repositories. The zero value is ready, and safe for concurrent use.
+type FolderCache struct {
+	mu       sync.Mutex
+	children map[childKey]*tree.Entry // nil: there is no such name
+	removed  map[[2]chunk.ID][]Entry
+	size     int // entries in both maps
+}
+
+type childKey struct {
+	dir  chunk.ID
+	name string
+}
+
+// maxCached keeps a FolderCache at about 15 MB.
+const maxCached = 50_000
+
+// add runs put, which stores n entries. A full cache starts afresh.
+func (c *FolderCache) add(n int, put func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.children == nil || c.size > maxCached {
+		c.children = make(map[childKey]*tree.Entry)
+		c.removed = make(map[[2]chunk.ID][]Entry)
+		c.size = 0
+	}
+	c.size += n
+	put()
+}
+
+// FolderScan follows a directory through many snapshots, reading only what its cache lacks. It is not safe for
+// concurrent use.
+type FolderScan struct {
+	Cache *FolderCache
+
+	// Work grows by about the bytes of each node that the scan decodes.
+	Work int
+
+	recent map[chunk.ID]node // what the last call of Removed has decoded; the next one usually needs half of it
+}
+
+type node struct {
+	entries []tree.Entry
+	leaves  []tree.Branch
+}
+
+func (x *FolderScan) decode(ctx context.Context, r *Browser, id chunk.ID, keep func(*tree.Entry) bool) (n node, err error) {
+	const opening = 4 << 10 // opening a file takes as long as decoding this many bytes
+
+	data, err := r.chunkStore.NodeData(ctx, id)
+	if err != nil {
+		return n, err
+	}
+	x.Work += opening + len(data)
+	n.entries, n.leaves, err = store.Decode(id, data, keep)
+	return n, err
+}
+
+// Stat is like [Browser.Stat], but sets only what [FolderScan.Removed] needs: the type, modification time, Count and
+// Missing, and the Content of a directory.
+func (x *FolderScan) Stat(ctx context.Context, r *Browser, s *Snapshot, name string) (Entry, error) {
+	e, err := findWith(s, name, func(dir chunk.ID, name string) (tree.Entry, error) {
+		child, err := x.child(ctx, r, childKey{dir, name})
+		if err != nil {
+			return tree.Entry{}, err
+		}
+		if child == nil {
+			return tree.Entry{}, report.ErrNotExist
+		}
+		return *child, nil
+	})
+	return entryOf(&e), err
+}
+
+func (x *FolderScan) child(ctx context.Context, r *Browser, key childKey) (*tree.Entry, error) {
+	c := x.Cache
+	c.mu.Lock()
+	child, known := c.children[key]
+	c.mu.Unlock()
+	if known {
+		return child, nil
+	}
+
+	found, err := store.ReadDir(key.dir, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+		n, err := x.decode(ctx, r, id, func(e *tree.Entry) bool { return e.Name == key.name })
+		return n.entries, n.leaves, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range found {
+		child = &tree.Entry{Type: e.Type, Flags: e.Flags, Mtime: e.Mtime, Count: e.Count, Subtree: e.Subtree}
+	}
+	c.add(1, func() { c.children[key] = child })
+	return child, nil
+}
+
+// Removed returns the entries of the directory old, in the repository r, whose names the directory fresh lacks. Both come
+// from [FolderScan.Stat]. If fresh is no directory, it counts as empty. The entries have no extended attributes, and the
+// caller must not change the slice.
+func (x *FolderScan) Removed(ctx context.Context, r *Browser, old Entry, rFresh *Browser, fresh Entry) ([]Entry, error) {
+	// A removal changes the count, unless something was added as well. That changes the time, if the directory has one.
+	sameNames := old.Count == fresh.Count && old.ModTime.Equal(fresh.ModTime) && old.ModTime.Unix() > 0
+	if !old.Dir() || (fresh.Dir() && (sameNames || old.Content[0] == fresh.Content[0])) {
+		return nil, nil
+	}
+
+	key := [2]chunk.ID{old.Content[0]}
+	if fresh.Dir() {
+		key[1] = fresh.Content[0]
+	}
+	c := x.Cache
+	c.mu.Lock()
+	removed, known := c.removed[key]
+	c.mu.Unlock()
+	if known {
+		return removed, nil
+	}
+
+	olds, news, err := x.differing(ctx, [2]*Browser{r, rFresh}, key)
+	if err != nil {
+		return nil, fmt.Errorf("comparing two states of a directory: %w", err)
+	}
+	for before, after := range tree.Pairs(olds, news) {
+		if after != nil {
+			continue
+		}
+
+		// A decoded entry shares its memory with the whole node.
+		e := entryOf(before)
+		e.Name, e.Target, e.Content, e.Xattrs = strings.Clone(e.Name), strings.Clone(e.Target), slices.Clone(e.Content), nil
+		removed = append(removed, e)
+	}
+	c.add(1+len(removed), func() { c.removed[key] = removed })
+	return removed, nil
+}
+
+// differing returns the entries of two directories, except those in leaves that both have. A zero ID is an empty
+// directory.
+func (x *FolderScan) differing(ctx context.Context, in [2]*Browser, dirs [2]chunk.ID) (olds, news []tree.Entry, err error) {
+	earlier := x.recent
+	x.recent = make(map[chunk.ID]node)
+	load := func(side int, id chunk.ID) (n node, err error) {
+		n, known := earlier[id]
+		if !known && id != (chunk.ID{}) {
+			n, err = x.decode(ctx, in[side], id, nil)
+		}
+		if err == nil {
+			x.recent[id] = n
+		}
+		return n, err
+	}
+
+	var tops [2]node
+	for side, id := range dirs {
+		if tops[side], err = load(side, id); err != nil {
+			return nil, nil, err
+		}
+	}
+
+	var entries [2][]tree.Entry
+	for side, id := range dirs {
+		entries[side], err = store.ReadDir(id, func(leaf chunk.ID) ([]tree.Entry, []tree.Branch, error) {
+			if leaf == id {
+				return tops[side].entries, tops[side].leaves, nil
+			}
+			if slices.ContainsFunc(tops[1-side].leaves, func(b tree.Branch) bool { return b.ID == leaf }) {
+				return nil, nil, nil
+			}
+			n, err := load(side, leaf)
+			return n.entries, n.leaves, err
+		})
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	return entries[0], entries[1], nil
+}

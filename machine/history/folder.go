@@ -1,0 +1,287 @@
+package history
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path"
+	"slices"
+	"sync"
+	"time"
+
+	"coffer/backup/change"
+	"coffer/backup/snapshot"
+	"coffer/internal/config"
+)
+
+const (
+	maxDeleted = 1000 // a folder with more deleted entries does not list those of older snapshots
+
+	// The limits for following a folder through its snapshots. The quick one usually ends after a tenth of a second,
+	// because of its limit for [snapshot.FolderScan.Work].
+	quickWork    = 8 << 20
+	quickTime    = 2 * time.Second
+	thoroughTime = 30 * time.Second
+)
+
+// FolderOptions says how [History.Folder] searches for deleted entries.
+type FolderOptions struct {
+	Cache    *snapshot.FolderCache // required; it lets each search continue where the last one has stopped
+	Thorough bool                  // the search may take many seconds
+}
+
+// Folder is the content of a folder at some time, compared with the present.
+type Folder struct {
+	Version
+	Entries []FolderEntry // in no particular order
+
+	Past bool      // the source has a later snapshot
+	Gone time.Time // of the first snapshot after the folder was deleted; zero if it exists
+
+	// These are the times of the nearest snapshots with the folder in another state, or zero if there is none.
+	Earlier, Later time.Time
+
+	MoreDeleted bool  // older snapshots were not searched for deleted entries
+	Unfinished  bool  // a thorough search would look at more snapshots
+	Unread      error // why deleted entries may be missing
+}
+
+// FolderEntry is a file or folder in a [Folder].
+type FolderEntry struct {
+	snapshot.Entry
+	Backup *snapshot.Snapshot // has this version
+
+	Absent  bool      // it no longer exists, or is no longer backed up
+	Deleted time.Time // of the first snapshot without it; zero if that is unknown
+	LeftOut bool      // the settings of that snapshot exclude it, so it may still exist
+	Edited  bool      // it is a file, and the newest snapshot has another version
+}
+
+// Folder lists the folder that [History.At] chooses. If that is from the newest snapshot, the list also has the entries
+// that were deleted in the 30 days before.
+//
+// If the folder is found but cannot be listed, the result has its Version along with the error.
+func (h *History) Folder(ctx context.Context, dir string, at time.Time, o FolderOptions) (Folder, error) {
+	v, err := h.At(ctx, dir, at)
+	if err != nil {
+		return Folder{}, err
+	}
+	f := Folder{Version: v}
+	children, err := v.Repo().List(ctx, v.Backup, v.Inside)
+	if err != nil {
+		return f, err
+	}
+	for _, c := range children {
+		f.Entries = append(f.Entries, FolderEntry{Entry: c.Entry, Backup: v.Backup})
+	}
+
+	series := h.seriesOf(v)
+	f.Past = series[len(series)-1] != v.Backup
+	if f.Past {
+		h.compareWithNewest(ctx, &f, series[len(series)-1])
+	}
+
+	limit := quickTime
+	if o.Thorough {
+		limit = thoroughTime
+	}
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	x := folderScan{FolderScan: snapshot.FolderScan{Cache: o.Cache}, h: h, f: &f, series: series, thorough: o.Thorough}
+	f.Earlier = x.nextState(limited, -1)
+	f.Later = x.nextState(limited, +1)
+	x.findDeleted(limited)
+
+	if local, ok := h.localNames(dir); ok {
+		f.compareWithDisk(local)
+	}
+	return f, ctx.Err()
+}
+
+// seriesOf returns the snapshot of v and the complete ones of the same source and target, oldest first. If another
+// target has a later snapshot of the source, the list ends with that.
+func (h *History) seriesOf(v Version) (series []*snapshot.Snapshot) {
+	belongs := func(s *snapshot.Snapshot) bool { return s.Source == v.Backup.Source && !s.Incomplete }
+	for _, s := range v.In.Backups {
+		if s == v.Backup || belongs(s) {
+			series = append(series, s)
+		}
+	}
+	for _, b := range h.Present(time.Time{}) {
+		last := series[len(series)-1]
+		isLater := snapshot.OldestFirst(b.Snapshot, last) > 0 && b.Root.Subtree != last.Root.Subtree
+		if belongs(b.Snapshot) && isLater {
+			series = append(series, b.Snapshot)
+		}
+	}
+	return series
+}
+
+// compareWithNewest marks the entries of f that the snapshot lacks or has in another version.
+func (h *History) compareWithNewest(ctx context.Context, f *Folder, newest *snapshot.Snapshot) {
+	in := h.holder(newest)
+	dir, err := in.Repo(newest).Stat(ctx, newest, f.Inside)
+	var children []*snapshot.Child
+	if err == nil && dir.Dir() && !dir.Missing {
+		children, err = in.Repo(newest).List(ctx, newest, f.Inside)
+	}
+	if dir.Missing || (err != nil && !errors.Is(err, snapshot.ErrNoPath)) {
+		f.noteUnread(in, err)
+		return
+	}
+
+	now := make(map[string]*snapshot.Child, len(children))
+	for _, c := range children {
+		now[c.Name] = c
+	}
+	for i := range f.Entries {
+		e := &f.Entries[i]
+		c := now[e.Name]
+		e.Absent = c == nil && !e.Missing
+		e.Edited = c != nil && !e.Dir() && !sameVersion(e.Entry, c.Entry)
+	}
+}
+
+// noteUnread records why a snapshot of l cannot be read, unless that is only because its target is offline.
+func (f *Folder) noteUnread(l *Listing, err error) {
+	if err != nil && !l.isCacheMiss(err) {
+		f.Unread = err
+	}
+}
+
+// folderScan follows a folder through the series of its snapshots.
+type folderScan struct {
+	snapshot.FolderScan
+	h        *History
+	f        *Folder
+	series   []*snapshot.Snapshot
+	thorough bool
+}
+
+func (x *folderScan) exhausted(ctx context.Context) bool {
+	return ctx.Err() != nil || (!x.thorough && x.Work > quickWork)
+}
+
+// stat describes the folder in s. If s lacks it, the result is zero.
+func (x *folderScan) stat(ctx context.Context, s *snapshot.Snapshot) (snapshot.Entry, error) {
+	dir, err := x.Stat(ctx, x.h.Repository(s).Browser, s, x.f.Inside)
+	if errors.Is(err, snapshot.ErrNoPath) {
+		return snapshot.Entry{}, nil
+	}
+	return dir, err
+}
+
+// nextState returns the time of the nearest snapshot in a direction, -1 or +1, that has the folder in another state. If
+// the scan cannot tell, it settles for the snapshot at which it has stopped.
+func (x *folderScan) nextState(ctx context.Context, direction int) time.Time {
+	for i := slices.Index(x.series, x.f.Backup) + direction; i >= 0 && i < len(x.series); i += direction {
+		dir, err := x.stat(ctx, x.series[i])
+		readable := dir.Dir() && !dir.Missing
+		if err != nil || (readable && (x.exhausted(ctx) || !slices.Equal(dir.Content, x.f.Entry.Content))) {
+			return x.series[i].Time
+		}
+	}
+	return time.Time{}
+}
+
+// findDeleted goes backwards from the newest snapshot. It dates the absent entries of a past folder, and adds the
+// deleted ones to a present folder.
+func (x *folderScan) findDeleted(ctx context.Context) {
+	f := x.f
+	if !f.Past && f.Backup.Incomplete {
+		return // it may lack files only because it has not reached them
+	}
+	index := make(map[string]int, len(f.Entries))
+	for i, e := range f.Entries {
+		index[e.Name] = i
+	}
+
+	var (
+		later    *snapshot.Snapshot // the next snapshot that could be read
+		laterDir snapshot.Entry
+		exists   bool // a snapshot with the folder has been seen
+	)
+	listed := len(f.Entries)
+	start := f.Backup.Order().Add(-change.Lookback)
+	for _, s := range slices.Backward(x.series) {
+		switch {
+		case f.Past && later == f.Backup:
+			return
+		case later != nil && (later.Order().Before(start) || len(f.Entries)-listed >= maxDeleted):
+			f.MoreDeleted = !f.Past
+			return
+		case exists && x.exhausted(ctx):
+			f.MoreDeleted, f.Unfinished = !f.Past, !x.thorough
+			return
+		}
+
+		dir, err := x.stat(ctx, s)
+		var removed []snapshot.Entry
+		if err == nil && later != nil && !dir.Missing {
+			removed, err = x.Removed(ctx, x.h.Repository(s).Browser, dir, x.h.Repository(later).Browser, laterDir)
+		}
+		if ctx.Err() == nil {
+			f.noteUnread(x.h.holder(s), err)
+		}
+		if err != nil || dir.Missing {
+			continue // the entries are unknown rather than deleted
+		}
+
+		if dir.Dir() && !exists && later != nil {
+			f.Gone = later.Time
+		}
+		x.addRemoved(ctx, removed, s, later, index)
+		later, laterDir, exists = s, dir, exists || dir.Dir()
+	}
+}
+
+// addRemoved records the entries that s has and later lacks, unless they have come back since. index has the position of
+// each name in the folder.
+func (x *folderScan) addRemoved(
+	ctx context.Context, removed []snapshot.Entry, s, later *snapshot.Snapshot, index map[string]int,
+) {
+	f := x.f
+	rules := sync.OnceValue(func() *Exclusions { return x.h.holder(later).Exclusions(s, later) })
+	for _, old := range removed {
+		if _, known := index[old.Name]; !known && !f.Past && !old.Missing {
+			index[old.Name] = len(f.Entries)
+			f.Entries = append(f.Entries, FolderEntry{Entry: old, Backup: s, Absent: true})
+		}
+
+		if i, known := index[old.Name]; known && f.Entries[i].Absent && f.Entries[i].Deleted.IsZero() {
+			f.Entries[i].Deleted = later.Time
+			f.Entries[i].LeftOut = rules().Cover(ctx, path.Join(f.Inside, old.Name), old)
+		}
+	}
+}
+
+// localNames returns the names in a folder of this machine, and whether they say anything about the backed-up one. It
+// avoids network shares, which may hang.
+func (h *History) localNames(dir string) (map[string]bool, bool) {
+	if h.from.Host != "" || config.OnShare(dir) {
+		return nil, false
+	}
+	entries, err := os.ReadDir(dir)
+	names := make(map[string]bool, len(entries))
+	for _, e := range entries {
+		names[e.Name()] = true
+	}
+	return names, err == nil
+}
+
+// compareWithDisk accounts for what was deleted or put back since the newest snapshot.
+func (f *Folder) compareWithDisk(local map[string]bool) {
+	f.Gone = time.Time{}
+
+	// An empty folder may be the mount point of a disk that is not connected. In a read-only session, the files are
+	// those of another computer.
+	trusted := len(local) > 0 && f.In.Target.Machine.Visit == nil
+	for i := range f.Entries {
+		switch e := &f.Entries[i]; {
+		case local[e.Name] && !e.LeftOut:
+			e.Absent, e.Deleted = false, time.Time{}
+		case !local[e.Name] && trusted && !e.Missing:
+			e.Absent, e.Edited = true, false
+		}
+	}
+}
