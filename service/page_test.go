@@ -81,17 +81,21 @@ func TestPage(t *testing.T) {
 	if strings.Contains(p.program.Log(), "cannot be opened yet") {
 		t.Error("the endpoint has needed a second attempt")
 	}
-	v.get("/restore", "Home/docs")
-	v.get("/restore?path=~/docs/Recipes", "cake.md")
-	v.get("/restore?find=CAKE", "Home/docs/Recipes/cake.md")
-	v.get("/restore/file?path=~/docs/Recipes/cake.md", "butter, sugar")
-	v.get("/restore/download?path=~/docs/Recipes/cake.md", "butter, sugar")
+	v.get("/files", "Recipes")
+	v.get("/files?path=~/docs/Recipes", "cake.md")
+	v.get("/files?find=CAKE", "docs/Recipes/cake.md")
+	v.get("/files/file?path=~/docs/Recipes/cake.md", "butter, sugar")
+	v.get("/files/download?path=~/docs/Recipes/cake.md", "butter, sugar")
 
 	before := time.Now()
 	m.replace("docs/Recipes/cake.md", "spoiled")
 	p.saved(before)
-	text := v.get("/restore/file?path=~/docs/Recipes/cake.md", "2 versions")
-	v.post(regexp.MustCompile(`/restore\?at=[^"]*`).FindString(text), "", "cake.md is back") // the older version is chosen
+	text := v.get("/files/file?path=~/docs/Recipes/cake.md", "2 versions")
+	v.post(regexp.MustCompile(`action="/\w+(/files\?at=[^"]*)`).FindStringSubmatch(text)[1], "", "cake.md") // the older version is chosen
+	p.program.Until("the restore", func() bool {
+		text = v.get("/files/result", "")
+		return strings.Contains(text, "cake.md is back")
+	})
 	content := func(want string) {
 		t.Helper()
 		if b, err := os.ReadFile(m.Path("docs/Recipes/cake.md")); err != nil || string(b) != want {
@@ -99,7 +103,7 @@ func TestPage(t *testing.T) {
 		}
 	}
 	content("butter, sugar")
-	v.post("/restore/undo", "", "The restore was undone")
+	v.post("/files/undo", "run="+regexp.MustCompile(`name="run" value="(\w+)"`).FindStringSubmatch(text)[1], "Undone")
 	content("spoiled")
 	found := false // the change may be in any of several backups
 	for _, link := range regexp.MustCompile(`/activity/changes\?[^"]*`).FindAllString(v.get("/activity", "What changed"), -1) {
@@ -143,8 +147,8 @@ func TestPageOfLeftOutFiles(t *testing.T) {
 
 	v.post("/folders/skip", "folder=~/docs&patterns=*.iso", "*.iso")
 	p.until("a backup of one file", func(st daemonStatus) bool { return st.Folders[0].Files == 1 })
-	v.get("/restore?find=disk", `"state">left out `)
-	v.get("/restore?path=~/docs", `"state">left out `)
+	v.get("/files?find=disk", `">Left out `)
+	v.get("/files?path=~/docs", `">Left out `)
 	p.stop()
 }
 
@@ -190,16 +194,16 @@ func TestUnpluggedNames(t *testing.T) {
 	p = m.start()
 	p.until("answer", func(daemonStatus) bool { return true })
 	v := p.visit("")
-	v.get("/restore", "Home/docs")
-	v.get("/restore?path=~/docs/Recipes", `This version is on "disk".`)
-	v.get("/restore?find=cake", "2 versions")
-	v.get("/restore?find=bread", "deleted")
-	const cake = "/restore/file?path=~/docs/Recipes/cake.md"
+	v.get("/files", "Recipes")
+	v.get("/files?path=~/docs/Recipes", `This version is on "disk".`)
+	v.get("/files?find=cake", "2 versions")
+	v.get("/files?find=bread", "Deleted")
+	const cake = "/files/file?path=~/docs/Recipes/cake.md"
 	if text := v.get(cake, `This version is on "disk".`); !strings.Contains(text, "2 versions") {
 		t.Errorf("no versions in\n%s", text)
 	}
-	v.get("/restore/download?path=~/docs/Recipes/cake.md", `This version is on "disk".`)
-	v.post("/restore", "path=~/docs/Recipes/cake.md", `This version is on "disk".`)
+	v.get("/files/download?path=~/docs/Recipes/cake.md", `This version is on "disk".`)
+	v.post("/files", "path=~/docs/Recipes/cake.md", `This version is on "disk".`)
 	must(t, os.Rename(m.Path("unplugged"), m.Path("upstream")))
 	p.program.Until("the file's contents", func() bool { return strings.Contains(v.get(cake, ""), "butter") })
 	p.stop()
@@ -227,13 +231,13 @@ func TestSilentTarget(t *testing.T) {
 		p.until("backup", func(st daemonStatus) bool { return len(st.Targets) == 2 && !st.Targets[1].Saved.IsZero() })
 		v := p.visit("")
 		for path, want := range map[string]string{
-			"/":                                 "silent",
-			"/restore":                          "Home/docs",
-			"/restore?find=cake":                "cake.md",
-			"/restore/file?path=~/docs/cake.md": "butter",
-			"/settings":                         "silent",
-			"/activity":                         "Activity",
-			"/folders/add":                      "docs",
+			"/":                               "silent",
+			"/files":                          "cake.md",
+			"/files?find=cake":                "cake.md",
+			"/files/file?path=~/docs/cake.md": "butter",
+			"/settings":                       "silent",
+			"/activity":                       "Activity",
+			"/folders/add":                    "docs",
 		} {
 			began := time.Now()
 			v.get(path, want)

@@ -111,7 +111,7 @@ func TestStrangerLearnsNoSecret(t *testing.T) {
 		return fmt.Sprint(answer.Code, answer.Header(), answer.Body)
 	}
 
-	paths := []string{"/", "/login", "/login/", "/restore", "/events", "/assets", "/assets/", "/assets/../x", "//"}
+	paths := []string{"/", "/login", "/login/", "/files", "/events", "/assets", "/assets/", "/assets/../x", "//"}
 	assets, err := fs.Glob(files, "assets/*")
 	testfiles.Must(t, err)
 	for _, name := range assets {

@@ -9,6 +9,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"time"
 
@@ -31,7 +32,7 @@ type backupPath struct {
 var onDrive = regexp.MustCompile(`^[A-Za-z]:([/\\]|$)`)
 
 // parseBackupPath reads and checks the fields "machine", "path" and "at" of a form. "at" is a day, a time in the format
-// of RFC 3339, or empty.
+// of RFC 3339, the seconds since 1970, or empty.
 func parseBackupPath(form url.Values) (p backupPath, err error) {
 	p.Machine = form.Get("machine")
 	p.Path = form.Get("path")
@@ -50,6 +51,8 @@ func parseBackupPath(form url.Values) (p backupPath, err error) {
 	at := form.Get("at")
 	if day, err := time.Parse(time.DateOnly, at); err == nil {
 		p.At = calendar.At(day, 24*time.Hour, calendar.Zone()).Add(-time.Second) // the end of that day
+	} else if seconds, err := strconv.ParseInt(at, 10, 40); err == nil {
+		p.At = time.Unix(seconds, 0)
 	} else if p.At, err = time.Parse(time.RFC3339Nano, at); err != nil && at != "" {
 		return p, &pageError{http.StatusBadRequest, "This is not a valid date.", nil}
 	}
@@ -78,6 +81,11 @@ func (p backupPath) To(path string) backupPath {
 	return backupPath{p.Machine, path, p.At}
 }
 
+// Show returns the URL of the folder above p, at the place where it lists p.
+func (p backupPath) Show() string {
+	return p.Up().Link("/files", "show", path.Base(p.Path)) + "#/" + url.PathEscape(p.Name())
+}
+
 // Then returns a copy of p that refers to the backups as of the given time.
 func (p backupPath) Then(at time.Time) backupPath { return backupPath{p.Machine, p.Path, at} }
 
@@ -90,7 +98,7 @@ func (p backupPath) Up() backupPath {
 }
 
 // Name returns the last element of the path, for display.
-func (p backupPath) Name() string { return path.Base(home(p.Path)) }
+func (p backupPath) Name() string { return plainName(p.Path) }
 
 // Way returns the breadcrumb trail for p, outermost folder first. The trail starts at top, an absolute path on this
 // machine, and ends with p.

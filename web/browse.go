@@ -4,28 +4,26 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"io"
 	"net/http"
-	"os"
 	"path"
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
+	"coffer/backup/change"
+	"coffer/backup/choose"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
-	"coffer/internal/calendar"
-	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine/history"
 )
 
 const (
 	maxFound    = 200
-	maxPreview  = 16 << 10        // bytes of a text
-	maxDeleted  = 1000            // a folder with more deleted files does not show those of older backups
-	deletedTime = 2 * time.Second // for finding the deleted files of a folder
+	pageSize    = 300 // items of a folder
+	maxPutBack  = 200 // items that "Put back all" picks; more of them are restored as the folder's missing files
+	maxBranches = 30  // of a folder in the tree
+	maxDepth    = 4   // of the tree
 )
 
 // item is an entry of a folder.
@@ -33,9 +31,13 @@ type item struct {
 	backupPath
 	Entry   snapshot.Entry
 	Saved   time.Time // of the backup that the entry is from
-	Deleted time.Time // of the first backup without it; zero: it was not deleted
-	LeftOut bool      // the settings of that backup exclude it
 	Offline bool      // its target does not answer
+
+	// See [history.FolderEntry].
+	Absent, LeftOut, Edited bool
+	Deleted                 time.Time
+
+	backup *snapshot.Snapshot
 }
 
 // Kind returns "folder", "photo", "raw" for a RAW photo, "film" or "file". It is also the name of the item's icon.
@@ -60,7 +62,7 @@ func (i item) HasThumbnail() bool { return hasExtension(i.Path, ".jpg .jpeg "+ra
 
 // Content returns the URL of a photo's or video's data. The arguments are additional query parameters, as name/value
 // pairs.
-func (i item) Content(more ...any) string { return i.Then(i.Saved).Link("/restore/image", more...) }
+func (i item) Content(more ...any) string { return i.Then(i.Saved).Link("/files/image", more...) }
 
 // Pick returns the form value that selects the item for a restore. A file is selected as of the snapshot shown. A
 // folder is selected as of the time being browsed, because its subfolders may have newer snapshots of their own.
@@ -81,73 +83,136 @@ func (i item) hidden() bool {
 	return inFolder && (strings.HasPrefix(i.Entry.Name, ".") || slices.Contains(systemFolders, i.Path))
 }
 
-// listing groups items in display order: rows of folders and documents, a grid of photos and videos, and finally rows
-// of hidden items.
-type listing struct{ Folders, Files, Tiles, HiddenFolders, HiddenFiles []item }
-
-func (l *listing) add(i item) {
-	group := l.group(i)
-	*group = append(*group, i)
+// Open returns the URL that shows the item.
+func (i item) Open() string {
+	if i.Entry.Dir() {
+		return i.Link("/files")
+	}
+	return i.Link("/files/file")
 }
 
-// group returns a pointer to the section of the listing in which the item belongs, such as l.Folders or
-// l.HiddenFiles.
-func (l *listing) group(i item) *[]item {
+var folderIcons = map[string]string{
+	"~/Desktop": "computer", "~/Documents": "file", "~/Downloads": "download", "~/Movies": "film", "~/Music": "music",
+	"~/Pictures": "photo", "~/Videos": "film",
+}
+
+// Icon returns the name of the item's icon.
+func (i item) Icon() string {
+	switch {
+	case i.Entry.Dir():
+		return cmp.Or(folderIcons[i.Path], "folder")
+	case i.Kind() != "file":
+		return i.Kind()
+	case hasExtension(i.Path, ".mp3 .m4a .flac .ogg .opus .wav"):
+		return "music"
+	case hasExtension(i.Path, ".xlsx .xls .ods .csv .numbers"):
+		return "table"
+	}
+	return "file"
+}
+
+// Inside returns the number of files and folders in a folder, at all depths.
+func (i item) Inside() int { return int(i.Entry.Count) }
+
+// group is a part of a folder's page. The constants are in the order of display.
+type group int
+
+const (
+	groupFolders group = iota
+	groupFiles
+	groupTiles // photos and videos
+	groupHiddenFolders
+	groupHiddenFiles
+)
+
+func (i item) group() group {
 	switch {
 	case i.hidden() && i.Entry.Dir():
-		return &l.HiddenFolders
+		return groupHiddenFolders
 	case i.hidden():
-		return &l.HiddenFiles
+		return groupHiddenFiles
 	case i.Entry.Dir():
-		return &l.Folders
+		return groupFolders
 	case i.Kind() == "file":
-		return &l.Files
+		return groupFiles
 	}
-	return &l.Tiles
+	return groupTiles
 }
 
-// Len returns the number of items.
-func (l listing) Len() int {
-	return len(l.Folders) + len(l.Files) + len(l.Tiles) + len(l.HiddenFolders) + len(l.HiddenFiles)
+// itemsOf returns the entries of f, which is the folder p, sorted by group and then by name regardless of case.
+func (p backupPath) itemsOf(f history.Folder) []item {
+	type sortable struct {
+		*item
+		group group
+		name  string
+	}
+	all := make([]sortable, len(f.Entries))
+	for n, e := range f.Entries {
+		i := &item{
+			backupPath: backupPath{p.Machine, path.Join(p.Path, e.Name), p.At},
+			Entry:      e.Entry, Saved: e.Backup.Time, Offline: f.In.Away, backup: e.Backup,
+			Absent: e.Absent, LeftOut: e.LeftOut, Edited: e.Edited, Deleted: e.Deleted,
+		}
+		if e.Backup != f.Backup { // without a time, a link finds the last version
+			i.At = time.Time{}
+		}
+		all[n] = sortable{i, i.group(), strings.ToLower(e.Name)}
+	}
+	slices.SortFunc(all, func(a, b sortable) int {
+		if a.group != b.group || a.name != b.name {
+			return cmp.Or(cmp.Compare(a.group, b.group), strings.Compare(a.name, b.name))
+		}
+		return strings.Compare(a.Entry.Name, b.Entry.Name)
+	})
+
+	items := make([]item, len(all))
+	for n, s := range all {
+		items[n] = *s.item
+	}
+	return items
 }
 
-// restoreView is the template data for searching and browsing backups.
-type restoreView struct {
+// filesView is the template data for browsing and searching backups.
+type filesView struct {
 	backupPath
-	Word      string
-	Day       string   // of At, for the date field
-	Machines  []string // this machine is the first; nil: there are no backups yet
-	Headline  daemon.Headline
-	Found     []history.Found
-	MoreFound int   // matches that are not listed
-	Visit     bool  // the page has no settings
-	Unread    error // why Found or Deleted may lack files
+	navigation
+	Machines []string // this machine is the first; nil: there are no backups yet
+	Headline daemon.Headline
+	Visit    bool  // the page has no settings
+	Unread   error // why search results or deleted files may be missing
 
-	Crumbs         []backupPath
-	Time           time.Time  // of the backup
-	Earlier, Later time.Time  // of the previous and the next backup; zero: none
-	Gone           time.Time  // of the first backup without the folder; zero: it is not deleted
-	Away           *pageError // why the contents of the files are not available
-	Items, Deleted listing
-	AnyLeftOut     bool // among Deleted
-	MoreDeleted    bool // older backups may contain more deleted files
+	Word      string
+	Found     []history.Found
+	MoreFound int // matches that are not listed
+
+	Folders, Files, Tiles, Hidden []item // of this page
+	First, Last, Total            int    // its range among all items, counting from 1
+	PreviousPage, NextPage        string // URLs
+	Sources                       []item // backed-up folders that the first page lists separately
+
+	NotThen     bool       // the folder did not exist at the time
+	Gone        time.Time  // see [history.Folder]
+	MoreDeleted bool       // the same
+	Unfinished  bool       // the same
+	Away        *pageError // why the contents of the files are not available
+	Alert       *change.Alert
+	Deletion    *deletion
+	Recent      []mark      // deletions anywhere below the first folder
+	Undoable    *restoreRun // the last rewind, if it can be undone
+	Dock        *dock
 }
 
-// restore shows search results, the list of sources, or the contents of a folder, depending on the request.
-func (w *Web) restore(r *http.Request) (page, error) {
+// browse shows search results or the contents of a folder, depending on the request.
+func (w *Web) browse(r *http.Request) (page, error) {
+	ctx := r.Context()
 	p, err := parseBackupPath(r.Form)
 	if err != nil {
 		return page{}, err
 	}
 
-	b := &restoreView{backupPath: p, Word: trimmedField(r, "find"), Headline: w.config.Status().Headline}
-	b.Visit = w.visiting()
-	view := page{Name: "restore", Title: "Restore", Body: b}
-	if !p.At.IsZero() {
-		b.Day = p.At.In(calendar.Zone()).Format(time.DateOnly)
-	}
-
-	h, err := w.config.History(r.Context(), p.Machine)
+	b := &filesView{backupPath: p, Word: trimmedField(r, "find"), Headline: w.config.Status().Headline, Visit: w.visiting()}
+	view := page{Name: "files", Title: "Files", Body: b}
+	h, err := w.config.History(ctx, p.Machine)
 	if errors.Is(err, history.ErrNoBackups) {
 		view.Live = true
 		return view, nil
@@ -159,333 +224,310 @@ func (w *Web) restore(r *http.Request) (page, error) {
 	own := w.config.Machine().Settings.Host
 	others := slices.DeleteFunc(slices.Clone(h.Main.Hosts), func(s string) bool { return s == own })
 	b.Machines = append([]string{own}, others...)
-	switch {
-	case b.Word != "":
-		b.Found, err = h.Search(r.Context(), b.Word, p.At)
-		b.MoreFound = max(0, len(b.Found)-maxFound)
-		b.Found = b.Found[:len(b.Found)-b.MoreFound]
 
-		// One damaged target must not hide the files at the others.
-		if len(b.Found) > 0 {
-			b.Unread = err
-			err = nil
-		}
-	case p.Path == "":
-		b.listTop(h)
-	default:
-		err = b.listFolder(r.Context(), h)
+	top, sources := p.sources(h)
+	if b.Path == "" && b.Word == "" {
+		b.Path = top
+	}
+	b.navigation = navigate(ctx, h, b.backupPath)
+	if b.Word != "" {
+		return view, b.search(ctx, h)
+	}
+
+	if b.Path == top {
+		b.Sources = sources
+	} else {
+		view.Title = b.Name()
+	}
+	if b.Path != "" {
+		err = w.listFolder(r, h, b)
 	}
 	view.Live = b.Away != nil
 	return view, err
 }
 
-// PathOf returns the path of a search result, which may belong to another machine.
-func (b *restoreView) PathOf(f history.Found) backupPath {
-	p := b.To(f.Path)
-	p.Machine = cmp.Or(f.From, p.Machine)
-	return p
-}
-
-// listTop lists the folders that have backups.
-func (b *restoreView) listTop(h *history.History) {
-	for _, s := range h.Present(b.At) {
-		e := snapshot.Entry{Type: "dir", Size: s.Stats.Bytes, ModTime: s.Time}
-		if s.File() != "" {
-			e.Type = "file"
-		}
-		b.Items.add(item{backupPath: b.To(s.Covers()), Entry: e, Saved: s.Time})
-	}
-}
-
-// listFolder fills the view with a folder's contents at the time being browsed. It also lists files deleted before that
-// time, and finds the previous and next backups for the navigation links.
-func (b *restoreView) listFolder(ctx context.Context, h *history.History) error {
-	v, err := h.At(ctx, b.absolute(), b.At)
-	if err != nil {
+func (b *filesView) search(ctx context.Context, h *history.History) (err error) {
+	b.Found, err = h.Search(ctx, b.Word, time.Time{})
+	b.MoreFound = max(0, len(b.Found)-maxFound)
+	b.Found = b.Found[:len(b.Found)-b.MoreFound]
+	if len(b.Found) == 0 {
 		return err
 	}
 
-	b.Crumbs = b.Way(history.Top(v.Backup))
-	b.Time = v.Time
-	b.Away = offlineError(v.In)
-	b.Gone = b.deletedAt(ctx, h)
-	all, err := children(ctx, v.In, v.Backup, v.Inside)
+	// One damaged target must not hide the files at the others.
+	b.Unread = err
+	return nil
+}
+
+// ItemOf returns a search result as an item, which may belong to another machine.
+func (b *filesView) ItemOf(f history.Found) item {
+	i := item{backupPath: b.To(f.Path).Then(time.Time{}), Absent: !f.Deleted.IsZero(), Deleted: f.Deleted, LeftOut: f.LeftOut}
+	i.Machine = cmp.Or(f.From, i.Machine)
+	if f.Dir {
+		i.Entry.Type = "dir"
+	}
+	return i
+}
+
+// listFolder fills the view with the folder's contents at the time being browsed. If they need several pages, it
+// chooses the one with the entry named in the form field "show".
+//
+// The first view of a folder with a long history may lack its older deleted files and the timeline, so that it appears at
+// once. The page's script then asks again with the field "thorough".
+func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) error {
+	ctx := r.Context()
+	thorough := r.Form.Has("thorough")
+	f, err := h.Folder(ctx, b.absolute(), b.At, history.FolderOptions{Cache: &w.folders, Thorough: thorough})
+	if errors.Is(err, history.ErrNotBackedUp) && !b.At.IsZero() {
+		// The timeline has to stay, so that the user can choose another time.
+		b.NotThen = true
+		f = history.Folder{Past: true}
+		f.Version, err = h.At(ctx, b.absolute(), time.Time{})
+		f.Time = b.At
+	}
+	if f.In != nil {
+		b.Away = offlineError(f.In)
+	}
 	if err != nil && b.Away != nil { // this machine has never seen the folder
 		return b.Away
 	}
-
-	known := make(map[string]bool)
-	for _, e := range all {
-		known[e.Name] = true
-		b.Items.add(item{
-			backupPath: b.To(path.Join(b.Path, e.Name)),
-			Entry:      e.Entry,
-			Saved:      v.Time,
-			Offline:    v.In.Away,
-		})
-	}
-
-	// The backups are sorted by time, so the last older one is the previous, and the first newer one is the next.
-	var older []*snapshot.Snapshot
-	for _, s := range v.In.Backups {
-		switch {
-		case s.Source != v.Backup.Source:
-		case s.Time.Before(v.Time):
-			b.Earlier = s.Time
-			older = append(older, s)
-		case s.Time.After(v.Time) && b.Later.IsZero():
-			b.Later = s.Time
-		}
-	}
-
-	if !v.Backup.Incomplete { // otherwise, files that are not saved yet would look deleted
-		b.listDeleted(ctx, v, older, known)
-	}
-	return err
-}
-
-// deletedAt returns the time of the first complete snapshot made after p was deleted. It returns the zero time if p
-// still exists, has been restored, or cannot be looked up. It ignores p.At and always consults the newest snapshots.
-func (p backupPath) deletedAt(ctx context.Context, h *history.History) time.Time {
-	last, err := h.At(ctx, p.absolute(), time.Time{})
-	if err != nil || !last.Deleted {
-		return time.Time{}
-	}
-
-	// The path may have been restored since the last backup, or merely be excluded. Skip network shares, which may
-	// hang.
-	if p.Machine == "" && !config.OnShare(p.absolute()) {
-		_, err = os.Lstat(p.absolute())
-		if err == nil {
-			return time.Time{}
-		}
-	}
-
-	// Perhaps only another target has a later backup.
-	backups := slices.Clone(last.In.Backups)
-	for _, present := range h.Present(time.Time{}) {
-		backups = append(backups, present.Snapshot)
-	}
-	for _, s := range backups {
-		if s.Source == last.Backup.Source && s.Time.After(last.Time) && !s.Incomplete {
-			return s.Time
-		}
-	}
-	return time.Time{}
-}
-
-// children returns the entries of a folder in a backup, sorted by name regardless of case.
-func children(ctx context.Context, h *history.Listing, s *snapshot.Snapshot, dir string) ([]*snapshot.Child, error) {
-	all, err := h.Repo(s).List(ctx, s, dir)
-	slices.SortStableFunc(all, func(a, b *snapshot.Child) int {
-		return strings.Compare(strings.ToLower(a.Name), strings.ToLower(b.Name))
-	})
-	return all, err
-}
-
-// listDeleted searches older snapshots for files that were deleted from the folder v. It adds them to b.Deleted, most
-// recently deleted first. The map holds the names already on the page, which are skipped.
-//
-// The search is limited in duration and number of results. If a snapshot is unreadable, it saves the error in b.Unread
-// and continues.
-func (b *restoreView) listDeleted(
-	ctx context.Context, v history.Version, older []*snapshot.Snapshot, known map[string]bool,
-) {
-	ctx, cancel := context.WithTimeout(ctx, deletedTime)
-	defer cancel()
-
-	// listed is the version of the folder that was listed last, and later is the backup after s.
-	listed := v.Entry
-	later := v.Backup
-	for _, s := range slices.Backward(older) {
-		b.MoreDeleted = ctx.Err() != nil || b.Deleted.Len() >= maxDeleted
-		if b.MoreDeleted {
-			return
-		}
-
-		var all []*snapshot.Child
-		var rules *history.Exclusions
-		dir, err := v.In.Repo(s).Stat(ctx, s, v.Inside)
-
-		// A deletion changes the size or the time of the folder, so an equal folder need not be listed again.
-		if err == nil && (dir.Size != listed.Size || !dir.ModTime.Equal(listed.ModTime)) {
-			all, err = children(ctx, v.In, s, v.Inside)
-			rules = v.In.Exclusions(s, later)
-			listed = dir
-		}
-		switch {
-		case err == nil, errors.Is(err, snapshot.ErrNoPath), dir.Missing:
-			// The backup was read, or it has no files in this folder.
-		case ctx.Err() != nil:
-			b.MoreDeleted = true
-		default:
-			b.Unread = err
-		}
-
-		for _, e := range all {
-			if known[e.Name] || e.Missing {
-				continue
-			}
-			known[e.Name] = true
-			i := item{
-				backupPath: b.To(path.Join(b.Path, e.Name)),
-				Entry:      e.Entry,
-				Saved:      s.Time,
-				Deleted:    later.Time,
-				LeftOut:    rules.Cover(ctx, path.Join(v.Inside, e.Name), e.Entry),
-				Offline:    v.In.Away,
-			}
-			if !i.At.IsZero() { // without a time, a link finds the last version
-				i.At = s.Time
-			}
-			b.Deleted.add(i)
-			b.AnyLeftOut = b.AnyLeftOut || i.LeftOut
-		}
-		later = s
-	}
-}
-
-// fileView is the template data for a file's version list and preview.
-type fileView struct {
-	item           // the chosen version
-	Versions       []history.Version
-	Times          []string         // when each version was backed up
-	Modified       []string         // when each version was last changed
-	Older, Newer   *history.Version // than the chosen one
-	Local          int              // index of the version that is on this machine, or -1
-	Previous, Next *item            // in the folder
-	Number, Of     int              // position in the folder
-	Away           *pageError
-	Unread         error // why Versions may lack those at one target
-	Media          bool  // the file is a photo or a video
-	PDF            bool  // the browser's viewer may show the file
-	Text           string
-	Extracted      bool // Text comes from a document and lacks its layout
-}
-
-// file shows the versions of a file. Unless the request specifies a time, it previews the newest version that differs
-// from the local file, since that is the one the user is likely to want back.
-func (w *Web) file(r *http.Request) (page, error) {
-	p, h, err := w.history(r.Context(), r.Form)
-	if err != nil {
-		return page{}, err
-	}
-	all, err := h.Versions(r.Context(), p.absolute())
-	if len(all) == 0 {
-		return page{}, err
-	}
-
-	b := &fileView{Versions: all, Local: localVersion(p.absolute(), all), Unread: err}
-	var times, modified []time.Time
-	for _, v := range all {
-		times = append(times, v.Time)
-		modified = append(modified, v.Modified())
-	}
-	b.Times = human.Moments(times, time.Now())
-	b.Modified = human.Moments(modified, time.Now())
-
-	// The versions are sorted with the newest first. Choose the newest version that is not after the requested time. If
-	// there is no such version, choose the newest of all. Without a time, skip the newest if this machine has it.
-	until, err := time.Parse(time.RFC3339Nano, r.FormValue("version"))
-	if err != nil {
-		until = p.At
-	}
-	chosen := max(0, slices.IndexFunc(times, func(t time.Time) bool { return !t.After(until) }))
-	if until.IsZero() && b.Local == 0 && len(all) > 1 {
-		chosen = 1
-	}
-
-	v := all[chosen]
-	if chosen > 0 {
-		b.Newer = &all[chosen-1]
-	}
-	if chosen+1 < len(all) {
-		b.Older = &all[chosen+1]
-	}
-
-	b.item = item{backupPath: p, Entry: v.Entry, Saved: v.Time}
-	b.Away = offlineError(v.In)
-	b.findNeighbours(r.Context(), h)
-	view := page{Name: "file", Title: p.Name(), Live: b.Away != nil, Body: b}
-	if b.Away != nil || v.Entry.Type != "file" {
-		return view, nil
-	}
-	return view, b.addPreview(r.Context(), version{backupPath: p, Version: v})
-}
-
-// addPreview chooses how to preview the file version v: as a photo or video, as a PDF, or as text. For text files and
-// office documents, it reads the beginning into b.Text.
-func (b *fileView) addPreview(ctx context.Context, v version) error {
-	f, kind, err := v.open(ctx)
 	if err != nil {
 		return err
 	}
 
-	b.Media = f.Size() > 0 && (showable(kind) || b.Kind() != "file")
-	switch kind {
-	case "application/pdf":
-		b.PDF = f.Size() <= maxDocument
+	items := b.itemsOf(f)
+	b.showPage(items, r.FormValue("show"))
+	b.Gone, b.MoreDeleted, b.Unfinished, b.Unread = f.Gone, f.MoreDeleted, f.Unfinished, f.Unread
+	b.Deletion = deletionOf(items)
+
+	m := w.config.Machine()
+	source := w.sourceOf(b.backupPath)
+	for _, alert := range m.Alerts() {
+		if alert.Source == source {
+			b.Alert = &alert
+		}
+	}
+	if run := w.restorer.last(); run.undoable(m) && run.Mode == modeExact && !run.Undone && w.sourceOf(run.Path) == source {
+		b.Undoable = run
+	}
+
+	b.Dock = &dock{Time: f.Time, Earlier: f.Earlier, Later: f.Later, Past: f.Past}
+	if source != "" && !b.NotThen {
+		b.Dock.TakeBack = previewLink(b.Path, f.Backup.ID, modeExact)
+	}
+	points, ready := w.timelines.get(ctx, h, f.Backup.Source)
+	if b.Dock.Pending = !ready; !ready {
 		return nil
-	case "application/zip":
-		b.Extracted = true
-		b.Text, err = documentText(v.Path, f)
-		return err
 	}
 
-	head, err := io.ReadAll(io.LimitReader(f, maxPreview))
-	b.Text = plainText(head)
-	if b.Text != "" && f.Size() > maxPreview {
-		b.Text += "\n…"
+	var incidents []history.Incident
+	if b.Machine == "" || len(m.Alerts())+len(m.Deletions()) == 0 { // those are this machine's
+		incidents = h.Incidents(f.Backup.Source, points)
 	}
-	return err
+	deletions := b.Deletion.marks(b.backupPath)
+	if b.IsTop && !b.NotThen {
+		deletions = recentDeletions(b.backupPath, points)
+	}
+	if b.IsTop && !f.Past && b.Alert == nil {
+		b.Recent = deletions
+	}
+	b.Dock.addTimeline(b.backupPath, points, incidents, deletions)
+	return nil
 }
 
-// localVersion returns the index of the backed-up version that matches the local file in size and modification time.
-// It returns -1 if none matches or the file is on a network share.
-func localVersion(file string, all []history.Version) int {
-	if config.OnShare(file) { // it may hang
-		return -1
-	}
-	info, err := os.Lstat(file)
-	return slices.IndexFunc(all, func(v history.Version) bool {
-		return err == nil && v.Describes(file, info)
-	})
-}
+// Latest returns the folder without a time.
+func (b *filesView) Latest() backupPath { return b.Then(time.Time{}) }
 
-// findNeighbours sets the file's position within its folder and the previous and next files, for the navigation
-// links. It leaves them unset if the folder cannot be read.
-func (b *fileView) findNeighbours(ctx context.Context, h *history.History) {
-	v, err := h.At(ctx, b.absolute(), b.At)
-	if err != nil {
-		return
-	}
+// Thorough returns the URL of this folder with all that was deleted recently.
+func (b *filesView) Thorough() string { return b.Link("/files", "thorough", "1") }
 
-	entries, _ := children(ctx, v.In, v.Backup, path.Dir(v.Inside))
-	var folder listing
-	for _, e := range entries {
-		folder.add(item{backupPath: b.To(path.Join(b.Up().Path, e.Name)), Entry: e.Entry})
+// ShowItem returns the URL of the page of this folder that lists i.
+func (b *filesView) ShowItem(i item) string { return i.Then(b.At).Show() }
+
+// showPage puts the page of items that contains the entry named show into the view, or else the first page.
+func (b *filesView) showPage(items []item, show string) {
+	at := max(0, slices.IndexFunc(items, func(i item) bool { return i.Entry.Name == show }))
+	from := at / pageSize * pageSize
+	to := min(from+pageSize, len(items))
+	b.First, b.Last, b.Total = from+1, to, len(items)
+	if from > 0 {
+		b.PreviousPage = b.Link("/files", "show", items[from-pageSize].Entry.Name)
+	}
+	if to < len(items) {
+		b.NextPage = b.Link("/files", "show", items[to].Entry.Name)
 	}
 
-	// The neighbours are in the same group of the view, such as the photos. Number counts from 1.
-	all := *folder.group(b.item)
-	b.Number = 1 + slices.IndexFunc(all, func(i item) bool { return i.Path == b.Path })
-	b.Of = len(all)
-	if b.Number > 1 {
-		b.Previous = &all[b.Number-2]
-	}
-	if b.Number < b.Of {
-		b.Next = &all[b.Number]
+	lists := [...]*[]item{&b.Folders, &b.Files, &b.Tiles, &b.Hidden, &b.Hidden}
+	for _, i := range items[from:to] {
+		*lists[i.group()] = append(*lists[i.group()], i)
 	}
 }
 
-// plainText returns the beginning of a file as text, or "" if the file contains something else.
-func plainText(b []byte) string {
-	text := string(b)
-	for n := 1; n < utf8.UTFMax && !utf8.ValidString(text); n++ { // the end may be a part of a character
-		text = text[:len(text)-1]
+// deletion is the deleted items of a folder that "Put back all" restores.
+type deletion struct {
+	Items  []item
+	Latest item // was deleted last
+	Count  int  // of the items that were deleted together with Latest
+}
+
+// deletionOf returns the deleted ones among items, or nil. It passes over hidden items, and those that were saved during
+// a ransomware alert, since they may be what the attack has left.
+func deletionOf(items []item) *deletion {
+	var d deletion
+	for _, i := range items {
+		if i.Absent && !i.LeftOut && !i.hidden() && i.backup.Alert == nil {
+			d.Items = append(d.Items, i)
+		}
 	}
-	if !utf8.ValidString(text) || strings.Contains(text, "\x00") {
+	if len(d.Items) == 0 {
+		return nil
+	}
+
+	// No backup has seen the newest deletions yet, so they have no time.
+	now := time.Now()
+	d.Latest = slices.MaxFunc(d.Items, func(a, b item) int { return cmp.Or(a.Deleted, now).Compare(cmp.Or(b.Deleted, now)) })
+	for _, i := range d.Items {
+		if i.Deleted.Equal(d.Latest.Deleted) {
+			d.Count++
+		}
+	}
+	return &d
+}
+
+// Text says what was deleted, as in "4 photos were deleted".
+func (d *deletion) Text() string {
+	if len(d.Items) == 1 {
+		return "“" + d.Latest.Name() + "” was deleted"
+	}
+
+	nouns := map[string]string{"folder": "folder", "file": "file", "photo": "photo", "raw": "photo", "film": "video"}
+	noun := nouns[d.Latest.Kind()]
+	if slices.ContainsFunc(d.Items, func(i item) bool { return nouns[i.Kind()] != noun }) {
+		noun = "item"
+	}
+	return human.Count(len(d.Items), noun) + " were deleted"
+}
+
+// Review returns the URL that previews putting back the folder's missing files, if the items are too many to pick.
+func (d *deletion) Review() string {
+	if len(d.Items) <= maxPutBack {
 		return ""
 	}
-	return human.Printable(strings.ReplaceAll(text, "\r", ""))
+
+	// A large deletion matters more than a later one of a single file.
+	counts := make(map[*snapshot.Snapshot]int)
+	most := d.Latest.backup
+	for _, i := range d.Items {
+		if counts[i.backup]++; counts[i.backup] > counts[most] {
+			most = i.backup
+		}
+	}
+	return previewLink(d.Latest.Up().Path, most.ID, modeMissing)
+}
+
+// marks returns the latest deletion for the timeline of its folder, if it has a time. d may be nil.
+func (d *deletion) marks(folder backupPath) []mark {
+	if d == nil || d.Latest.Deleted.IsZero() {
+		return nil
+	}
+	before := folder.Then(d.Latest.Deleted.Add(-time.Nanosecond))
+	return []mark{{Kind: "deleted", Files: d.Count, Time: d.Latest.Deleted, Link: before.Link("/files")}}
+}
+
+// sources returns the backed-up folder that the browser opens with, and the others as items. That folder is the home
+// folder, or the only one that is backed up. If there is neither, top is "".
+func (p backupPath) sources(h *history.History) (top string, others []item) {
+	for _, s := range h.Present(time.Time{}) {
+		e := snapshot.Entry{Type: "dir", Size: s.Stats.Bytes, Count: s.Root.Count, ModTime: s.Time}
+		if s.File() != "" {
+			e.Type = "file"
+		}
+		others = append(others, item{backupPath: p.To(s.Covers()), Entry: e, Saved: s.Time})
+	}
+	slices.SortFunc(others, func(a, b item) int { return strings.Compare(a.Name(), b.Name()) })
+
+	i := slices.IndexFunc(others, func(i item) bool { return i.Entry.Dir() && (i.Path == "~" || len(others) == 1) })
+	if i < 0 {
+		return "", others
+	}
+	top = others[i].Path
+	return top, slices.Delete(others, i, i+1)
+}
+
+// navigation shows where a folder is.
+type navigation struct {
+	Top    backupPath   // "All files"
+	IsTop  bool         // the folder is that one
+	Crumbs []backupPath // the folders between the two
+	Tree   []branch
+}
+
+// branch is a folder in the sidebar.
+type branch struct {
+	backupPath
+	Current  bool
+	Branches []branch // only if it is on the way to the current folder
+}
+
+// navigate returns the navigation for a folder.
+func navigate(ctx context.Context, h *history.History, folder backupPath) navigation {
+	top, others := folder.sources(h)
+	n := navigation{Top: folder.To(""), IsTop: folder.Path == top, Crumbs: crumbs(h, folder)}
+	if top != "" {
+		n.Tree = branches(ctx, h, folder.To(top), folder, maxDepth)
+	}
+
+	for _, source := range others {
+		listed := slices.ContainsFunc(n.Tree, func(b branch) bool { return b.Path == source.Path })
+		if source.Entry.Dir() && !listed {
+			n.Tree = append(n.Tree, branchOf(ctx, h, source.backupPath, folder, maxDepth-1))
+		}
+	}
+	return n
+}
+
+// crumbs returns the backed-up folders above p, outermost first, except the one that the browser opens with.
+func crumbs(h *history.History, p backupPath) []backupPath {
+	outermost := p.absolute()
+	for _, s := range h.Present(time.Time{}) {
+		if p.Path != "" && choose.Within(s.Covers(), outermost) {
+			outermost = s.Covers()
+		}
+	}
+
+	top, _ := p.sources(h)
+	return slices.DeleteFunc(p.Way(outermost), func(above backupPath) bool { return above.Path == top || above.Path == p.Path })
+}
+
+// branchOf returns the branch for the folder p, which is open down to the given depth if it contains current.
+func branchOf(ctx context.Context, h *history.History, p, current backupPath, depth int) branch {
+	b := branch{backupPath: p, Current: p.Path == current.Path}
+	if depth > 0 && strings.HasPrefix(current.Path+"/", p.Path+"/") {
+		b.Branches = branches(ctx, h, p, current, depth)
+	}
+	return b
+}
+
+// branches returns the visible folders in p. Of a long list, it returns the part around current. The tree is only a
+// shortcut, so a folder that cannot be read has no branches, and its own page says why.
+func branches(ctx context.Context, h *history.History, p, current backupPath, depth int) (all []branch) {
+	v, err := h.At(ctx, p.absolute(), p.At)
+	if err != nil {
+		return nil
+	}
+	children, _ := v.Repo().List(ctx, v.Backup, v.Inside)
+	f := history.Folder{Version: v}
+	for _, c := range children {
+		if c.Dir() && !c.Missing {
+			f.Entries = append(f.Entries, history.FolderEntry{Entry: c.Entry, Backup: v.Backup})
+		}
+	}
+
+	folders := slices.DeleteFunc(p.itemsOf(f), item.hidden)
+	open := slices.IndexFunc(folders, func(i item) bool { return strings.HasPrefix(current.Path+"/", i.Path+"/") })
+	from := max(0, min(open-maxBranches/2, len(folders)-maxBranches))
+	for _, i := range folders[from:min(from+maxBranches, len(folders))] {
+		all = append(all, branchOf(ctx, h, i.backupPath, current, depth-1))
+	}
+	return all
 }

@@ -1,9 +1,12 @@
 package web
 
 import (
+	"fmt"
+	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -17,23 +20,23 @@ func TestDeletedFolderSaysSo(t *testing.T) {
 	need.Slow(t)
 	s := newSite(t)
 	c := s.client(t)
-	const notice = `The folder "old" was deleted`
+	const notice = `The folder “old” was deleted`
 	then := time.Now().AddDate(0, 0, -10).Format(time.DateOnly)
-	for _, view := range []string{"/restore?path=~/Recipes/old", "/restore?path=~/Recipes/old&at=" + then} {
+	for _, view := range []string{"/files?path=~/Recipes/old", "/files?path=~/Recipes/old&at=" + then} {
 		_, body := s.get(t, c, view)
 		if !strings.Contains(body, notice) || !strings.Contains(body, "missing since yesterday") {
 			t.Errorf("%s:\n%s", view, body)
 		}
 	}
-	if _, body := s.get(t, c, "/restore?path=~/Recipes/old"); strings.Contains(body, "Later backup") {
+	if _, body := s.get(t, c, "/files?path=~/Recipes/old"); strings.Contains(body, "Later backup") {
 		t.Error("an arrow leads to a backup without the folder")
 	}
-	if _, body := s.get(t, c, "/restore?path=~/Recipes&at="+then); strings.Contains(body, "was deleted") {
+	if _, body := s.get(t, c, "/files?path=~/Recipes&at="+then); strings.Contains(body, "The folder") {
 		t.Errorf("an older version of a folder is called deleted:\n%s", body)
 	}
 
-	s.post(t, c, "/restore", url.Values{"path": {"~/Recipes/old"}})
-	if _, body := s.get(t, c, "/restore?path=~/Recipes/old"); strings.Contains(body, notice) {
+	s.restore(t, c, "/files", url.Values{"path": {"~/Recipes/old"}})
+	if _, body := s.get(t, c, "/files?path=~/Recipes/old"); strings.Contains(body, notice) {
 		t.Errorf("the folder is back, but:\n%s", body)
 	}
 }
@@ -52,7 +55,7 @@ func TestUnreadableOlderBackup(t *testing.T) {
 
 	const notice = "Deleted files may be missing"
 	c := s.client(t)
-	if _, body := s.get(t, c, "/restore?path=~/Photos"); strings.Contains(body, notice) {
+	if _, body := s.get(t, c, "/files?path=~/Photos"); strings.Contains(body, notice) {
 		t.Errorf("the older backup only lacks the folder, but:\n%s", body)
 	}
 
@@ -61,7 +64,7 @@ func TestUnreadableOlderBackup(t *testing.T) {
 	}
 	testfiles.Must(t, os.RemoveAll(filepath.Join(s.dir, "cache")))
 	s.ReloadSettings()
-	_, body := s.get(t, c, "/restore?path=~/Letters")
+	_, body := s.get(t, c, "/files?path=~/Letters")
 	if !strings.Contains(body, notice) || !strings.Contains(body, "to Carla") {
 		t.Error(body)
 	}
@@ -74,7 +77,7 @@ func TestHiddenItemsComeLast(t *testing.T) {
 	}
 	s.backUp(time.Now())
 
-	_, rest := s.get(t, s.client(t), "/restore?path=~")
+	_, rest := s.get(t, s.client(t), "/files?path=~")
 	for _, name := range []string{"Letters", "tax.pdf", "zoo.jpg", ".cache", "AppData", ".profile"} {
 		var found bool
 		_, rest, found = strings.Cut(rest, `id="/`+name+`"`)
@@ -99,7 +102,7 @@ func TestRestoreNamesNewOwner(t *testing.T) {
 	testuser.Shell(t, card, "bindfs --chown-deny --chgrp-deny "+t.TempDir()+" "+card)
 	t.Cleanup(func() { testuser.Shell(t, "/", "umount --lazy "+card) })
 
-	_, body := s.post(t, s.client(t), "/restore", url.Values{"path": {"~/Letters"}, "to": {card}})
+	body := s.restore(t, s.client(t), "/files", url.Values{"path": {"~/Letters"}, "to": {card}})
 	const want = "The restored files of the user 12345 now belong to you (root)."
 	if !strings.Contains(body, `data-state="ok"`) || strings.Count(body, want) != 1 {
 		t.Error(body)
@@ -116,11 +119,129 @@ func TestExclusionChooser(t *testing.T) {
 		pattern := u.find(`name="` + button + `" value="([^"]*raw[^"]*)"`)
 		u.post("/folders/choose", "folder", "~", button, pattern)
 		s.backUp(time.Now())
-		u.get("/restore?find=cut")
+		u.get("/files?find=cut")
 	}
 
 	press("exclude")
 	u.sees("Videos/r/cut", "!uncut")
 	press("include")
 	u.sees("Videos/r/cut", "uncut")
+}
+
+// picks returns the form that the page's "Put back all" would send.
+func (u *rewindUser) picks() (form url.Values) {
+	form = make(url.Values)
+	for _, found := range regexp.MustCompile(`type="hidden" name="pick" value="([^"]+)"`).FindAllStringSubmatch(u.page, -1) {
+		form.Add("pick", found[1])
+	}
+	return form
+}
+
+// Deleted files keep their places, whichever backup has them, and whether or not a backup has noticed the deletion.
+func TestPutBackAll(t *testing.T) {
+	s := emptySite(t)
+	u := &rewindUser{site: s, client: s.client(t)}
+	for _, name := range []string{"a.txt", "b.txt", "c.txt", "d.txt", "e/1.txt", "f.txt"} {
+		s.write("Letters/"+name, name)
+	}
+	all := u.contents()
+	s.backUp(time.Now().Add(-3 * time.Hour))
+	for i, name := range []string{"b.txt", "e", "f.txt"} {
+		testfiles.Must(t, os.RemoveAll(s.home("Letters/"+name)))
+		s.backUp(time.Now().Add(time.Duration(i-3) * time.Minute))
+	}
+	testfiles.Must(t, os.Remove(s.home("Letters/d.txt")))
+	s.write("Letters/f.txt", "written anew")
+
+	// From the overview, this takes three clicks, and one more for "Done".
+	u.opens("/files")
+	u.follows(`<span class="glyph warn">.*<b>1 file from Letters`)
+	u.sees("3 items were deleted", `id="/a.txt">`, `id="/b.txt" class="ghost"`, `id="/d.txt" class="ghost"`, `id="/f.txt">`)
+	u.suggests("Put back all 3")
+	u.restores("/files", u.picks())
+	u.sees("3 items are back", `data-state="ok"`)
+	all["Letters/f.txt"] = "written anew"
+	testfiles.Same(t, u.contents(), all)
+
+	undo := u.undoForm()
+	u.opens("/files?path=~/Letters")
+	u.sees("!ghost", "!primary")
+	u.posts("/files/undo", undo, http.StatusSeeOther)
+	u.opens("/files?path=~/Letters")
+	u.sees("3 items were deleted")
+	if log := s.state(); !strings.Contains(log, "3 items are back") || !strings.Contains(log, "Undone") {
+		t.Errorf("the activity has %s", log)
+	}
+}
+
+func TestFolderInThePast(t *testing.T) {
+	s := emptySite(t)
+	u := &rewindUser{site: s, client: s.client(t)}
+	hoursAgo := func(n time.Duration) time.Time { return time.Now().Add(-n * time.Hour) }
+	s.write("other", "")
+	s.backUp(hoursAgo(9))
+	for _, name := range []string{"edited", "deleted", "same"} {
+		s.write("Letters/"+name, name)
+	}
+	s.backUp(hoursAgo(7))
+	s.write("Letters/edited", "edited again")
+	s.write("Letters/newer", "")
+	testfiles.Must(t, os.Remove(s.home("Letters/deleted")))
+	s.backUp(hoursAgo(5))
+	s.write("other", "changed")
+	s.backUp(hoursAgo(3))
+
+	// The arrow passes over the backup in which the folder is the same.
+	u.opens("/files?path=~/Letters")
+	u.sees("!as it was", "!Edited since", "1 deleted")
+	slider := func(attribute string) string { return u.find(`type="range".* ` + attribute + `="(\d+)"`) }
+	first, last := slider("min"), slider("max")
+	u.opens(u.find(`aria-label="Earlier backup" href="/\w+([^"#]+)`))
+	u.sees("as it was", "Edited since", `id="/deleted" class="ghost"`, `id="/same">`, `!id="/newer"`, "!Earlier backup", "Later backup")
+
+	u.opens("/files?path=~/Letters&at=" + first)
+	u.sees("did not exist at that time", `type="range"`, "!/files/back")
+	u.opens("/files?path=~/Letters&at=" + last)
+	u.sees("!as it was", `id="/newer"`)
+}
+
+// A large folder has pages, and its many deleted files come back as its missing files.
+func TestLargeFolder(t *testing.T) {
+	s := emptySite(t)
+	u := &rewindUser{site: s, client: s.client(t)}
+	writeMany(t, s.home(""), "Scans/%04d.txt", 3*pageSize, "scan")
+	all := u.contents()
+	s.backUp(yesterday())
+	for i := range maxPutBack + 1 {
+		testfiles.Must(t, os.Remove(s.home(fmt.Sprintf("Scans/%04d.txt", 4*i))))
+	}
+	s.backUp(time.Now())
+
+	u.opens("/files?path=~/Scans")
+	u.sees("1–300 of 900", "201 files were deleted", `id="/0299.txt"`, `!id="/0300.txt"`)
+	u.follows("Next")
+	u.sees("301–600 of 900", `id="/0300.txt" class="ghost"`)
+	u.opens("/files/file?path=~/Scans/0701.txt")
+	u.opens(u.find(`data-key="Escape" href="/\w+([^"#]+)`))
+	u.sees("601–900 of 900")
+
+	u.follows("<svg.*Put back…")
+	u.suggests("Put back 201 files")
+	u.rewinds(u.form("missing"))
+	testfiles.Same(t, u.contents(), all)
+}
+
+func TestFolderDoesNotWaitForTimeline(t *testing.T) {
+	s := newSite(t)
+	u := &rewindUser{site: s, client: s.client(t)}
+	s.timelines.patience = 0
+	release := make(chan struct{})
+	defer close(release)
+	s.timelines.running.DoChan("laptop\x00~", func() (any, error) {
+		<-release
+		return nil, nil
+	})
+
+	u.opens("/files?path=~/Recipes")
+	u.sees("cake.md", "data-pending", "Earlier backup", `!type="range"`)
 }

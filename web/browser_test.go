@@ -16,11 +16,11 @@ import (
 
 // views are all views that a user can open, with a name for the picture.
 var views = map[string]string{
-	"restore": "/restore", "restore-folder": "/restore?path=~/Recipes", "restore-found": "/restore?find=cake", "restore-nothing": "/restore?find=zzz",
-	"restore-file": "/restore/file?path=~/Recipes/cake.md", "restore-image": "/restore/file?path=~/Photos/2.jpg", "restore-photos": "/restore?path=~/Photos", "settings": "/settings", "activity": "/activity", "changes": "/activity/changes?path=~&at=" + time.Now().UTC().AddDate(0, 0, -5).Format(time.RFC3339),
+	"restore": "/files", "restore-folder": "/files?path=~/Recipes", "restore-found": "/files?find=cake", "restore-nothing": "/files?find=zzz",
+	"restore-file": "/files/file?path=~/Recipes/cake.md", "restore-image": "/files/file?path=~/Photos/2.jpg", "restore-photos": "/files?path=~/Photos", "settings": "/settings", "activity": "/activity", "changes": "/activity/changes?path=~&at=" + time.Now().UTC().AddDate(0, 0, -5).Format(time.RFC3339),
 	"folders": "/folders/add", "skip": "/folders/skip?folder=~",
-	"rewind": "/rewind", "help": "/help",
-	"restore-home": "/restore?path=~", "restore-deleted": "/restore?path=~/Recipes/old",
+	"help":         "/help",
+	"restore-past": "/files?path=~/Recipes&at=" + time.Now().AddDate(0, 0, -10).Format(time.DateOnly), "restore-deleted": "/files?path=~/Recipes/old",
 }
 
 func (b *tab) signIn(s *site) {
@@ -104,10 +104,10 @@ func TestBrowser(t *testing.T) {
 	if err := os.Rename(s.disk(), s.disk()+".unplugged"); err != nil {
 		t.Fatal(err)
 	}
-	show("/restore/file?path=~/Recipes/cake.md", "away-file")
-	show("/restore?path=~/Photos", "away-folder")
+	show("/files/file?path=~/Recipes/cake.md", "away-file")
+	show("/files?path=~/Photos", "away-folder")
 	b.signIn(empty)
-	show("/restore", "first-backup")
+	show("/files", "first-backup")
 }
 
 // TestBrowserWork follows a user through a restore with the keyboard, and watches an open
@@ -121,19 +121,19 @@ func TestBrowserWork(t *testing.T) {
 	b.wait(`document.querySelector("[aria-live]").textContent.startsWith("14 files are waiting")`)
 	s.standIn.set("access")
 	b.wait(`document.querySelector(document.querySelector("a.attention").hash).innerText.includes("access key was rejected")`)
-	b.open("/restore")
+	b.open("/files")
 	b.do(chromedp.SendKeys(chromedp.CSS("input[name=find]"), "cake\r"))
-	b.wait(`document.querySelector(".rows") && document.body.innerText.includes("deleted")`)
+	b.wait(`document.querySelector(".found") && document.body.innerText.includes("Deleted")`)
 	b.press(`a[href*="cake.md"]`)
 	b.wait(`document.querySelector(".versions li:nth-child(2) [aria-current]")`) // the newest one is on this machine
-	b.enter("Put back")
+	b.enter("Put back this version")
 	b.wait(`document.querySelector("h1").innerText.startsWith("cake.md is back, as of yesterday")`)
 	b.enter("Undo")
-	b.wait(`document.querySelector("[role=status]").innerText === "The restore was undone."`)
+	b.reads("Undone")
 	if got, err := os.ReadFile(s.home("Recipes/cake.md")); string(got) != cake {
 		t.Errorf("after the undo, the file contains %q, %v", got, err)
 	}
-	b.open("/restore/file?path=~/%3Cscript%3Ealert(1)%3C/script%3E%E2%80%AEgpj.exe")
+	b.open("/files/file?path=~/%3Cscript%3Ealert(1)%3C/script%3E%E2%80%AEgpj.exe")
 	if got := eval[string](b, `document.querySelector("h1").innerText`); got != "script>\uFFFDgpj.exe" && !strings.Contains(got, "gpj.exe") {
 		t.Errorf("a hostile name is shown as %q", got)
 	}
@@ -145,7 +145,7 @@ func TestBrowserPhotos(t *testing.T) {
 	b := newTab(t)
 	b.signIn(s)
 	s.write("Photos/2.jpg", "spoiled")
-	b.open("/restore?path=~/Photos")
+	b.open("/files?path=~/Photos")
 
 	// The thumbnail and the sharp picture are upright.
 	b.wait(`document.getElementById("/3.jpg").querySelector("img").naturalHeight === 16`)
@@ -155,15 +155,15 @@ func TestBrowserPhotos(t *testing.T) {
 
 	b.press(`[id="/1.jpg"] a`)
 	b.do(chromedp.KeyEvent(kb.ArrowRight))
-	b.wait(`document.readyState === "complete" && document.body.innerText.includes("2 of 5")`)
+	b.wait(`document.readyState === "complete" && document.body.innerText.includes("2 of 6")`)
 	b.do(chromedp.KeyEvent(kb.Escape))
 	b.wait(`document.activeElement.parentNode.id === "/2.jpg"`)
-	b.do(chromedp.KeyEvent(" \t\t ")) // choose it, pass "Choose all", and choose the deleted photo
+	b.do(chromedp.KeyEvent(" " + kb.End + " ")) // choose it, and the deleted photo
 	b.wait(`document.querySelector("output").value === "2 chosen"`)
 	b.enter("Put back")
-	b.wait(`document.querySelector("h1").innerText === "2 items are back."`)
+	b.wait(`document.querySelector("h1").innerText === "2 items are back"`)
 	b.enter("Undo")
-	b.wait(`document.querySelector("[role=status]").innerText === "The restore was undone."`)
+	b.reads("Undone")
 	if got, _ := os.ReadFile(s.home("Photos/2.jpg")); string(got) != "spoiled" {
 		t.Error("the undo has left out the first photo")
 	}
@@ -181,7 +181,7 @@ func TestBrowserFocus(t *testing.T) {
 	s := newSite(t)
 	b := newTab(t)
 	b.signIn(s)
-	b.open("/restore?path=~/Recipes/old")
+	b.open("/files?path=~/Recipes/old")
 	b.enter("Put back")
 	b.focusIs("old is back")
 	b.enter("Done")

@@ -54,13 +54,15 @@ func linkButton(a action.Action) button {
 	case a.Is(action.ShowHistory):
 		return button{Text: "Show the activity", Link: "/activity"}
 	case a.Is(action.Restore), a.Is(action.RestoreAsOf):
-		return button{Text: "Restore files", Link: link("/restore", "path", path)}
+		return button{Text: "Show the files", Link: link("/files", "path", path)}
 	case a.Is(action.Find) && path != "":
-		return button{Text: "Find it", Link: link("/restore", "find", filepath.Base(path))}
+		return button{Text: "Find it", Link: link("/files", "find", filepath.Base(path))}
 	case a.Is(action.SkipIn) && path != "":
 		return button{Text: "Leave files out", Link: link("/folders/skip", "folder", config.FolderName(path))}
-	case a.Is(action.RestoreMissing), a.Is(action.RestoreExact):
-		return button{Text: "Review", Link: rewindLink(path, backup)}
+	case a.Is(action.RestoreMissing):
+		return button{Text: "See what is missing", Link: previewLink(path, backup, modeMissing)}
+	case a.Is(action.RestoreExact):
+		return button{Text: "See what would change", Link: previewLink(path, backup, modeExact)}
 	case a.Is(action.RemoveFolder), a.Is(action.Skip):
 		return button{Text: "Open the settings", Link: "/settings#folders"}
 	case a.Is(action.RemoveTarget), a.Is(action.ListTargets):
@@ -78,7 +80,7 @@ func postButton(a action.Action) button {
 	isPath := strings.HasPrefix(path, "~") || filepath.IsAbs(path) // rather than a placeholder
 	switch {
 	case a.Is(action.RestoreBackup) && isPath && a.Arg(1) != "":
-		return button{Text: "Restore from that backup", Post: link("/restore", "backup", a.Arg(1)), Path: path}
+		return button{Text: "Put back from that backup", Post: link("/files", "backup", a.Arg(1)), Path: path}
 	case a.Is(action.AddFolder) && path != "":
 		return button{Text: "Add the folder", Post: "/folders/add", Path: path}
 	case a.Is(action.LeaveOut):

@@ -63,7 +63,7 @@ func TestVersionChooserInChromium(t *testing.T) {
 	s.backUp(time.Now())
 
 	b.signIn(s)
-	b.open("/restore/file?path=~/letter.odt")
+	b.open("/files/file?path=~/letter.odt")
 	b.press(`[aria-label="Newer version"]`)
 	b.wait(`document.querySelector("pre").innerText === "Dear Anna"`)
 	b.press(`[aria-label="Older version"]`)

@@ -216,8 +216,9 @@ func TestHintsGetButtons(t *testing.T) {
 			advice.Do("Was it you?", action.TrySheet).Do("If not", action.ReplaceKey).Say("Then call Ben."),
 			[]string{`value="key try"`, "<code>coffer key replace</code>", "Then call Ben."},
 		},
-		{advice.Do("", action.Restore.For("~/a b")), []string{`/restore?path=~%2Fa+b"`, "!<code>"}},
-		{advice.Do("", action.RestoreExact.For("~/a", "0123456789")), []string{"/rewind?backup=0123456789&path=~%2Fa"}},
+		{advice.Do("", action.Restore.For("~/a b")), []string{`/files?path=~%2Fa+b"`, "!<code>"}},
+		{advice.Do("", action.RestoreExact.For("~/a", "0123456789")), []string{"/files/back?backup=0123456789&mode=exact&path=~%2Fa"}},
+		{advice.Do("", action.RestoreMissing.For("~/a", "0123456789")), []string{"/files/back?backup=0123456789&mode=missing&path=~%2Fa"}},
 		{advice.Do("", action.AddFolder.For("/mnt/nas")), []string{`/folders/add" name="path" value="/mnt/nas"`}},
 
 		// The user has to fill in the path.

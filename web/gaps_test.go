@@ -37,8 +37,8 @@ const newerGap = "A later backup has newer versions of 1 file."
 
 func TestRestoreShowsGaps(t *testing.T) {
 	s := nestedSite(t)
-	_, body := s.post(t, s.client(t), "/restore", url.Values{"path": {"~/work"}})
-	if !strings.Contains(body, newerGap+" Get them: <button") || !strings.Contains(body, `class="hero" data-state="problem"`) {
+	body := s.restore(t, s.client(t), "/files", url.Values{"path": {"~/work"}})
+	if !strings.Contains(body, newerGap+" Get them: <button") || !strings.Contains(body, `data-state="problem"`) {
 		t.Error(body)
 	}
 }
@@ -47,26 +47,27 @@ func TestButtonRestoresSuggestedBackup(t *testing.T) {
 	s := nestedSite(t)
 	u := &rewindUser{site: s, client: s.client(t)}
 	form := url.Values{"path": {"~/work"}}
-	restore := func(route string, status int, want string) {
+	contains := func(want string) {
 		t.Helper()
-		resp, body := s.post(t, u.client, route, form)
-		u.page = body
-		got, err := os.ReadFile(s.home("work/thesis"))
-		if resp.StatusCode != status || string(got) != want {
-			t.Fatalf("%s: %s, %q, %v; want %d, %q\n%s", route, resp.Status, got, err, status, want, body)
+		if got, err := os.ReadFile(s.home("work/thesis")); string(got) != want {
+			t.Fatalf("got %q, %v; want %q\n%s", got, err, want, u.page)
 		}
 	}
 
-	restore("/restore", http.StatusOK, "january")
-	suggested := u.find(`(/restore\?backup=\w+)" name="path" value="~/work"`)
-	restore(suggested, http.StatusOK, "june")
-	restore("/restore?backup=0123456789", http.StatusGone, "june")
-	restore("/restore/undo", http.StatusSeeOther, "january")
+	u.restores("/files", form)
+	contains("january")
+	u.restores(u.find(`(/files\?backup=\w+)" name="path" value="~/work"`), form)
+	contains("june")
+	undo := u.undoForm()
+	u.posts("/files?backup=0123456789", form, http.StatusGone)
+	contains("june")
+	u.posts("/files/undo", undo, http.StatusSeeOther)
+	contains("january")
 }
 
 func TestDownloadHasInnerFolderAndGaps(t *testing.T) {
 	s := nestedSite(t)
-	_, body := s.get(t, s.client(t), "/restore/download?path=~")
+	_, body := s.get(t, s.client(t), "/files/download?path=~")
 	archive, err := zip.NewReader(strings.NewReader(body), int64(len(body)))
 	if err != nil {
 		t.Fatal(err)

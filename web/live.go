@@ -17,9 +17,9 @@ const (
 // that this server process is still running.
 func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 	events := w.config.Subscribe(r.Context())
-	shown := w.rewinder.last()
+	shown := w.restorer.last()
 	w.stream(rw, r, w.config.Stop, liveEvery, liveRefresh, func() (changed bool) {
-		run := w.rewinder.last()
+		run := w.restorer.last()
 		changed = run != shown
 		shown = run
 		for range len(events) {

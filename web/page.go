@@ -57,7 +57,7 @@ type section struct {
 
 var sections = []section{
 	{Name: "Overview", Icon: "home", Paths: []string{"/"}},
-	{Name: "Files", Icon: "folder", Paths: []string{"/restore", "/rewind", "/files"}},
+	{Name: "Files", Icon: "folder", Paths: []string{"/files"}},
 	{Name: "Settings", Icon: "settings", Paths: []string{"/settings", "/folders"}},
 	{Name: "Activity", Icon: "activity", Paths: []string{"/activity"}, Minor: true},
 	{Name: "Help", Icon: "help", Paths: []string{"/help"}, Minor: true},
@@ -82,7 +82,6 @@ var messages = map[string]string{
 	"stopped":   "The folder is no longer backed up. Its backups are kept.",
 	"ejected":   "You can unplug the disk.",
 	"told":      "A test message was sent.",
-	"undone":    "The restore was undone.",
 	"dismissed": "The alert was dismissed.",
 }
 
@@ -102,7 +101,7 @@ func parseFrame() *template.Template {
 		"size": human.Size, "show": human.Printable, "count": human.Count[int],
 		"ago":  func(t time.Time) string { return human.Ago(t, time.Now()) },
 		"when": func(t time.Time) string { return human.When(t, time.Now()) },
-	}).ParseFS(files, "templates/frame.html"))
+	}).ParseFS(files, "templates/frame.html", "templates/browser.html"))
 }
 
 // homeName is what the web UI calls the home folder.
@@ -152,7 +151,7 @@ type framed struct {
 	Host     string
 	Done     string // see messages
 	Waiting  bool   // a flow waits for the user
-	Rewind   bool   // a rewind is running, and another view shows its progress
+	Restore  bool   // a restore is running, and another view shows its progress
 	Process  string // see access
 
 	// These are nil when no action can be started.
@@ -197,7 +196,7 @@ func (w *Web) pulse() *pulse {
 
 // render sends the page p inside the shared layout, which adds the navigation and status banners.
 func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page) {
-	run := w.rewinder.last()
+	run := w.restorer.last()
 	w.access.render(rw, status, "frame.html", framed{
 		Page:     p,
 		URL:      r.URL,
@@ -206,7 +205,7 @@ func (w *Web) render(rw http.ResponseWriter, r *http.Request, status int, p page
 		Host:     w.config.Machine().Settings.Host,
 		Done:     messages[r.URL.Query().Get("done")],
 		Waiting:  w.wizard.waiting(),
-		Rewind:   run != nil && run.Running && p.Name != "rewound",
+		Restore:  run != nil && run.Running && p.Name != "result",
 		button:   w.buttonFor,
 		flow:     w.flowNamed,
 	})
@@ -303,7 +302,7 @@ func (w *Web) fail(rw http.ResponseWriter, r *http.Request, err error) {
 	w.log.Info("web: request failed", zap.Int("status", p.status), zap.Error(withoutName(err)))
 
 	// Only views may be retried automatically, never a restore or a download.
-	isView := r.Method == http.MethodGet && r.URL.Path != "/restore/download"
+	isView := r.Method == http.MethodGet && r.URL.Path != "/files/download"
 	waits := p.status == http.StatusServiceUnavailable && isView
 	w.render(rw, r, p.status, page{Name: "problem", Title: "Problem", Live: waits, Body: p})
 }

@@ -97,7 +97,7 @@ func TestImageBytes(t *testing.T) {
 		{"d.MOV", "bytes=1-4", "video/mp4", "html"},
 		{"d.MOV", "bytes=1-4,6-7", "video/mp4", page},
 	} {
-		r, err := http.NewRequest(http.MethodGet, s.url+"/restore/image?path=~/"+want.name, nil)
+		r, err := http.NewRequest(http.MethodGet, s.url+"/files/image?path=~/"+want.name, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

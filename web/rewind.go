@@ -13,155 +13,126 @@ import (
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
+	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
 	"coffer/machine"
 	"coffer/machine/history"
 )
 
-// rewindView shows the timeline of a folder, and what going back to one of its backups would change.
-type rewindView struct {
-	Folder    backupPath // to restore: Source, or a folder inside it
-	Source    string     // the configured folder whose changes the chart shows
-	Sources   []string
-	Days      []chartDay
-	Incidents []history.Incident
-	Unknown   bool       // some backups could not be compared
-	Undoable  *rewindRun // the last rewind, if it can be undone
+// The modes of restoring a folder to a backup, as in the form field "mode".
+const (
+	modeMissing = "missing" // put back only the missing files
+	modeExact   = "exact"   // make the folder match the backup
+	modeForce   = "force"   // exact, in spite of obstacles such as open files
+	modeRoom    = "room"    // exact, with [history.RestoreOptions.MakeRoom]
+	modeDiscard = "discard" // exact, with [history.RestoreOptions.Discard]
+)
 
-	// The other fields are set if a backup is chosen.
+// rewindView shows what taking a folder back to one of its backups would change, or putting back only its missing files.
+type rewindView struct {
+	navigation
+	Folder  backupPath // to restore: Source, or a folder inside it
+	Source  string     // the configured folder
+	Missing bool       // the preview is for modeMissing
+
 	Backup   *snapshot.Snapshot
-	Backups  []backupRow
 	Incident *history.Incident // the incident that follows Backup
 	Preview  *history.Preview
+	Photos   []item     // some of those that would come back
 	Problem  *pageError // why there is no preview
 }
 
-// rewindLink returns the URL that previews rolling folder back to the snapshot with the given ID. The link uses an ID
-// because a time would silently select an earlier snapshot once the intended one has expired.
-func rewindLink(folder, id string) string { return link("/rewind", "path", folder, "backup", id) }
+// previewLink returns the URL that previews restoring folder from the snapshot with the given ID in modeMissing or
+// modeExact. The link uses an ID because a time would silently select an earlier snapshot once the intended one has
+// expired.
+func previewLink(folder, id, mode string) string {
+	return link("/files/back", "path", folder, "backup", id, "mode", mode)
+}
+
+// rewindLink is like [previewLink], but lets the page choose the mode. It suggests only the missing files if a mass
+// deletion followed the snapshot.
+func rewindLink(folder, id string) string { return previewLink(folder, id, "") }
 
 var errExpired = &pageError{http.StatusGone, "This backup no longer exists.", advice.Say("Choose another time.")}
 
-// rewindable returns the configured sources that are folders on a disk.
-func rewindable(m *machine.Machine) []config.Folder {
-	return slices.DeleteFunc(slices.Clone(m.Settings.Folders), func(f config.Folder) bool {
-		return f.Bucket != "" || len(f.Command) > 0
-	})
-}
-
-// rewindFolder returns the folder that the request asks to roll back. The second result names the closest configured
-// backup folder that contains it.
-//
-// Without a "path" form field, it picks a folder with a ransomware alert, or else the first configured folder.
-func (w *Web) rewindFolder(r *http.Request) (folder backupPath, source string, err error) {
-	m := w.config.Machine()
-	sources := rewindable(m)
-	if folder, err = parseBackupPath(r.Form); err != nil {
-		return folder, "", err
-	}
-	if alerts := m.Alerts(); folder.Path == "" && len(alerts) > 0 {
-		folder = folder.To(alerts[0].Source)
-	} else if folder.Path == "" && len(sources) > 0 {
-		folder = folder.To(sources[0].Name)
+// sourceOf returns the name of the closest configured folder on a disk that contains p, or "" if there is none. Only
+// such a path can be taken back.
+func (w *Web) sourceOf(p backupPath) string {
+	if p.Machine != "" || p.Path == "" || w.visiting() {
+		return ""
 	}
 
 	var innermost config.Folder
-	for _, f := range sources {
-		if _, inside := config.Within(f.Path, folder.absolute()); inside && len(f.Path) > len(innermost.Path) {
+	for _, f := range w.config.Machine().Settings.Folders {
+		onDisk := f.Bucket == "" && len(f.Command) == 0
+		if _, inside := config.Within(f.Path, p.absolute()); onDisk && inside && len(f.Path) > len(innermost.Path) {
 			innermost = f
 		}
 	}
-	if innermost.Name == "" || folder.Machine != "" {
-		return folder, "", &pageError{http.StatusNotFound, "Only a folder that this computer backs up can be rewound.",
-			nil}
-	}
-	return folder, innermost.Name, nil
+	return innermost.Name
 }
 
-// rewind shows the timeline of a folder's backups, and previews rolling the folder back to the snapshot in the
-// "backup" form field. During a ransomware alert, that field defaults to the last snapshot before the attack. The
-// request has no time limit, because the preview examines every file in the folder.
+// rewindFolder returns the folder that the request asks to take back, and the result of [Web.sourceOf] for it.
+func (w *Web) rewindFolder(r *http.Request) (folder backupPath, source string, err error) {
+	if folder, err = parseBackupPath(r.Form); err != nil {
+		return folder, "", err
+	}
+	if folder.Path == "" {
+		return folder, "", &pageError{http.StatusBadRequest, "No folder is selected.", nil}
+	}
+	if source = w.sourceOf(folder); source == "" {
+		return folder, "", &pageError{http.StatusNotFound, "Only a folder that this computer backs up can be taken back.", nil}
+	}
+	return folder, source, nil
+}
+
+// rewind previews restoring a folder from the snapshot in the "backup" form field. The request has no time limit,
+// because the preview examines every file in the folder.
 func (w *Web) rewind(r *http.Request) (page, error) {
 	ctx := r.Context()
-	m := w.config.Machine()
-	var v rewindView
-	p := page{Name: "rewind", Title: "Rewind", Body: &v}
-	for _, f := range rewindable(m) {
-		v.Sources = append(v.Sources, f.Name)
-	}
-	if len(v.Sources) == 0 {
-		return p, nil
-	}
-
-	var err error
-	if v.Folder, v.Source, err = w.rewindFolder(r); err != nil {
-		return p, err
+	folder, source, err := w.rewindFolder(r)
+	if err != nil {
+		return page{}, err
 	}
 	h, err := w.config.History(ctx, "")
-	if errors.Is(err, history.ErrNoBackups) {
-		return p, nil
-	}
 	if err != nil {
-		return p, err
-	}
-	points, err := w.timelines.Timeline(ctx, h, v.Source)
-	if err != nil || len(points) == 0 {
-		return p, err
+		return page{}, err
 	}
 
-	v.Incidents = h.Incidents(v.Source, points)
-	v.Unknown = slices.ContainsFunc(points, func(p history.Point) bool { return p.Err != nil })
-	if run := w.rewinder.last(); run.undoable(m) {
-		v.Undoable = run
-	}
-
+	// An attack outranks a deletion that began with the same backup.
+	v := &rewindView{navigation: navigate(ctx, h, folder), Folder: folder, Source: source}
 	id := r.FormValue("backup")
-	for _, alert := range m.Alerts() {
-		if id == "" && alert.Source == v.Source {
-			id = alert.Before.ID
+	points, _ := w.timelines.get(ctx, h, source)
+	for _, i := range h.Incidents(source, points) {
+		if i.Before.ID == id && !v.Suggests(report.Ransomware) {
+			v.Incident = &i
 		}
 	}
-	if id != "" {
-		if err := v.choose(ctx, h, points, id); err != nil {
-			v.Problem = explain(err)
-			p.Live = v.Problem.status == http.StatusServiceUnavailable
-		}
-	}
+	mode := r.FormValue("mode")
+	v.Missing = mode == modeMissing || (mode == "" && v.Suggests(report.Deleted))
 
-	var chosen time.Time
-	if v.Backup != nil {
-		chosen = v.Backup.Time
+	p := page{Name: "rewind", Title: "Take back " + folder.Name(), Body: v}
+	if err := v.preview(ctx, h, id); err != nil {
+		v.Problem = explain(err)
+		p.Live = v.Problem.status == http.StatusServiceUnavailable
 	}
-	v.Days = chart(points, v.Incidents, v.Folder.Path, chosen)
 	return p, nil
 }
 
-// choose selects snapshot id and previews a rewind to it.
-func (v *rewindView) choose(ctx context.Context, h *history.History, points []history.Point, id string) error {
+// preview selects the snapshot id and compares the folder with it.
+func (v *rewindView) preview(ctx context.Context, h *history.History, id string) error {
 	b, err := h.ByID(id)
-	if err != nil || b.Source != v.Source {
+	if err != nil {
 		return errExpired
 	}
 	v.Backup = b.Snapshot
-
-	// The timeline lists only the first of several backups with the same files.
-	chosen := 0
-	for i, p := range points {
-		if !p.Snapshot.Order().After(b.Order()) {
-			chosen = i
-		}
-	}
-	v.Backups = backupRows(points, v.Incidents, v.Folder.Path, chosen)
-	if i := slices.IndexFunc(v.Incidents, func(i history.Incident) bool { return i.Before.ID == id }); i >= 0 {
-		v.Incident = &v.Incidents[i]
-	}
 
 	named, err := openAt(ctx, h.Machine, b)
 	if err != nil {
 		return err
 	}
-	preview, err := named.Preview(ctx, history.RestoreOptions{Path: v.Folder.absolute(), Exact: true})
+	preview, err := named.Preview(ctx, history.RestoreOptions{Path: v.Folder.absolute(), Exact: !v.Missing, Missing: v.Missing})
 	if errors.Is(err, history.ErrNotBackedUp) {
 		return &pageError{http.StatusNotFound, "This folder did not exist at that time.",
 			advice.Say("Choose another time.")}
@@ -170,7 +141,49 @@ func (v *rewindView) choose(ctx context.Context, h *history.History, points []hi
 		return err
 	}
 	v.Preview = &preview
+
+	const shownPhotos = 5
+	for _, file := range preview.Missing.Paths {
+		if len(v.Photos) == shownPhotos || !hasExtension(file, photoExtensions) {
+			continue
+		}
+
+		// The pictures only illustrate the list, and the preview has reported what cannot be read.
+		if then, err := named.At(ctx, file, time.Time{}); err == nil && then.Entry.Type == "file" {
+			v.Photos = append(v.Photos, item{backupPath: v.Folder.To(file), Entry: then.Entry, Saved: then.Time})
+		}
+	}
 	return nil
+}
+
+// Link returns the URL of the preview in another mode.
+func (v *rewindView) Link(mode string) string { return previewLink(v.Folder.Path, v.Backup.ID, mode) }
+
+// Moment returns the time of the backup that the files come from.
+func (v *rewindView) Moment() string { return longTime(v.Preview.Time) }
+
+// Mode returns the mode of the preview.
+func (v *rewindView) Mode() string {
+	if v.Missing {
+		return modeMissing
+	}
+	return modeExact
+}
+
+// Better returns the URL of the preview that a warning suggests instead, or "". It is set if the chosen backup looks
+// encrypted or emptied itself.
+func (v *rewindView) Better() string {
+	for _, g := range v.Preview.Gaps {
+		if g.Kind != report.Ransomware && g.Kind != report.Deleted {
+			continue
+		}
+		for _, step := range g.Hint {
+			if step.Action.Is(action.RestoreExact) || step.Action.Is(action.RestoreMissing) {
+				return linkButton(step.Action).Link
+			}
+		}
+	}
+	return ""
 }
 
 // openAt opens the backup history for restoring from the specific backup b, like "restore --at ID".
@@ -203,26 +216,27 @@ func (v *rewindView) WayThrough() string {
 	case len(v.Preview.Shortages) == 0:
 		return ""
 	case all(history.Shortage.MakeRoomHelps):
-		return "room"
+		return modeRoom
 	case all(history.Shortage.DiscardHelps):
-		return "discard"
+		return modeDiscard
 	}
 	return ""
 }
 
 // fileList is a summary line in the rewind preview, which expands to list the first files.
 type fileList struct {
-	Count int
-	Text  string // follows the number of files
-	Paths []string
-	More  int
+	Icon, Tone string
+	Count      int
+	Text       string // follows the number
+	Paths      []string
+	More       int
 }
 
-// List merges sets of files into one summary line with their total count and the first 100 paths. The first two
-// arguments are the singular and plural forms of the text that follows the count.
-func (*rewindView) List(one, many string, sets ...history.FileSet) fileList {
+// List merges sets of files into one summary line with their total count and the first 100 paths. one and many
+// are the singular and plural forms of the text that follows the count.
+func (*rewindView) List(icon, tone, one, many string, sets ...history.FileSet) fileList {
 	const shown = 100
-	list := fileList{Text: many}
+	list := fileList{Icon: icon, Tone: tone, Text: many}
 	for _, set := range sets {
 		list.Count += set.Count
 		for _, path := range set.Paths[:min(len(set.Paths), shown-len(list.Paths))] {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
 
 	"coffer/test/testaxe"
 	"coffer/test/testfiles"
@@ -64,22 +65,23 @@ func TestRewindWithMouse(t *testing.T) {
 	b.open("/") // no update is pending that could replace the link during the click
 
 	// The user looks at the time of the attack, and then takes the suggestion.
-	b.press(`a[href*="/rewind?"].primary`)
-	b.reads("the first sign of the attack")
-	b.press(".backups li:last-child a")
+	b.clickOn("Files")
+	b.reads("40 encrypted")
+	b.click(".more summary")
+	b.clickOn("Take back to this time")
 	b.reads("Choose an earlier time")
-	b.press(".days [data-incident=ransomware] a")
-	b.reads("40 files come back")
+	b.press(".dialog .primary")
+	b.reads("40 missing files come back")
 	testfiles.Same(t, testfiles.Describe(t, docs), attacked)
 
-	b.clickOn("Rewind to")
+	b.clickOn("Take folder back")
 	b.reads("docs is back as it was")
 	testfiles.Same(t, testfiles.Describe(t, docs, "/Replaced"), good)
 	c.Must("coffer", "backup")
 	b.clickOn("Done")
 	b.reads("Everything is backed up")
 
-	b.clickOn("Rewind")
+	b.clickOn("Files")
 	b.clickOn("Review or undo")
 	b.clickOn("Undo")
 	b.reads("Undone")
@@ -128,7 +130,7 @@ func TestRewindViews(t *testing.T) {
 	s := eventfulSite(t)
 	b.expectErrors() // the site ends before the browser
 	b.signIn(s)
-	looks := []look{{"dark", 360}, {"light", 1280}}
+	looks := []look{{"dark", 375}, {"light", 1280}}
 	if os.Getenv("COFFER_SCREENSHOTS") != "" {
 		looks = append([]look{{"light", 720}, {"dark", 1280}}, looks...)
 	}
@@ -140,27 +142,38 @@ func TestRewindViews(t *testing.T) {
 		}
 	}
 
-	check("rewind-alert")
-	b.clickOn("Review and rewind")
-	b.reads("the first sign of the attack")
-	check("rewind-attack")
-	b.press(".incidents a")
-	b.reads("before the deletion")
-	b.click(".suggested summary")
+	// The slider loads the time at which it comes to rest, and keeps the focus.
+	b.open("/files")
+	check("files-alert")
+	b.do(chromedp.SendKeys(chromedp.CSS("#time"), kb.Home+kb.ArrowRight))
+	b.reads("as it was")
+	b.wait(`document.activeElement.id === "time" && time.valueAsNumber === Number(time.min) + Number(time.step)`)
+	b.click(".times summary")
+	check("files-times")
+
+	b.clickOn("Before 212 files were deleted")
+	b.reads("The folder “Rome” was deleted")
+	b.clickOn("Take folder back")
+	b.clickOn("Only put back the missing files")
+	b.reads("Put back what is missing")
+	b.click(".effects summary")
 	check("rewind-deletion")
 
+	attack := rewindLink("~", s.Machine().Alerts()[0].Before.ID)
 	release := holdOpen(t, s.home("HOW TO DECRYPT.txt"))
-	b.open("/rewind")
+	b.open(attack)
 	check("rewind-in-use")
 	release()
-	b.clickOn("Check again")
-	b.clickOn("Rewind to")
+	b.press(".dialog .primary")
+	b.reads("the first sign of the attack")
+	check("rewind-attack")
+	b.clickOn("Take everything back")
 	b.reads("is back as it was")
 	check("rewind-done")
-	b.open("/rewind")
-	check("rewind-timeline")
 
-	s.rewinder.update(func(run *rewindRun) { run.Running = true })
-	b.open("/rewind/result")
+	s.restorer.update(func(run *restoreRun) { run.Running = true })
+	b.open("/files/result")
 	check("rewind-running")
+	b.open(rewindLink("~", "0123456789"))
+	check("rewind-expired")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"html"
+	"io/fs"
 	"maps"
 	"math/rand/v2"
 	"net/http"
@@ -16,14 +17,15 @@ import (
 	"testing"
 	"time"
 
+	"coffer/app"
 	"coffer/backup/snapshot"
 	"coffer/backup/tree"
+	"coffer/internal/action"
 	"coffer/machine"
 	"coffer/machine/history"
 	"coffer/test/need"
 	"coffer/test/testfiles"
 	"coffer/test/testmount"
-	"coffer/test/testuser"
 )
 
 // writeMany writes n text files, whose names follow a pattern with one %d.
@@ -142,14 +144,30 @@ func (u *rewindUser) posts(path string, form url.Values, status int) {
 	}
 }
 
-// rewinds submits a form, and waits for the result.
+// restores submits a form, and waits for the result.
+func (u *rewindUser) restores(path string, form url.Values) {
+	u.t.Helper()
+	u.page = u.restore(u.t, u.client, path, form)
+}
+
 func (u *rewindUser) rewinds(form url.Values) {
 	u.t.Helper()
-	u.posts("/rewind", form, http.StatusSeeOther)
-	testuser.Eventually(u.t, "the end of the rewind", func() bool {
-		u.opens("/rewind/result")
-		return !strings.Contains(u.page, "data-live")
-	})
+	u.restores("/files/back", form)
+}
+
+// reviewsAttack opens the preview that the ransomware alert suggests.
+func (u *rewindUser) reviewsAttack() {
+	u.t.Helper()
+	u.opens(rewindLink("~", u.Machine().Alerts()[0].Before.ID))
+}
+
+// suggests checks that the page has one primary control, and that its tag or text contains want.
+func (u *rewindUser) suggests(want string) {
+	u.t.Helper()
+	all := regexp.MustCompile(`<\w+ class="[^"]*\bprimary\b.*?</(a|button)>`).FindAllString(u.page, -1)
+	if len(all) != 1 || !strings.Contains(all[0], want) {
+		u.t.Fatalf("the page suggests %q, want %q", all, want)
+	}
 }
 
 func (u *rewindUser) undoForm() url.Values {
@@ -159,6 +177,21 @@ func (u *rewindUser) undoForm() url.Values {
 
 func (u *rewindUser) files(skip ...string) map[string]string {
 	return testfiles.Describe(u.t, u.home(""), skip...)
+}
+
+// contents returns the text of each file in the home folder. Unlike files, it ignores the times of folders.
+func (u *rewindUser) contents() map[string]string {
+	all := make(map[string]string)
+	home := os.DirFS(u.home(""))
+	testfiles.Must(u.t, fs.WalkDir(home, ".", func(name string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		content, err := fs.ReadFile(home, name)
+		all[name] = string(content)
+		return err
+	}))
+	return all
 }
 
 func (u *rewindUser) isAttacked() {
@@ -174,9 +207,12 @@ func TestRewindAfterAttack(t *testing.T) {
 
 	u.opens("/")
 	u.sees("61 files in Home look encrypted", "!Everything is backed up")
-	u.follows("Review and rewind")
-	u.sees(`data-incident="ransomware"`, "61 encrypted", "the first sign of the attack",
-		"<b>61 files</b> come back", "<b>62 files</b> are set aside", "HOW TO DECRYPT.txt")
+	u.opens("/files?path=~/Documents")
+	u.sees("61 encrypted", "!Put back all")
+	u.suggests("See what to do")
+	u.reviewsAttack()
+	u.sees("the first sign of the attack", "61 missing files come back", "62 newer files are set aside", "HOW TO DECRYPT.txt")
+	u.suggests(`value="exact"`)
 	testfiles.Same(t, u.files(), attacked)
 
 	u.rewinds(u.form("exact"))
@@ -186,14 +222,14 @@ func TestRewindAfterAttack(t *testing.T) {
 
 	u.opens("/")
 	u.sees("Everything is backed up", "!look encrypted")
-	u.opens("/rewind")
-	u.sees("Review or undo", "61 files encrypted")
+	u.opens("/files?path=~/Documents")
+	u.sees("Review or undo", "Before 61 files were encrypted", "letter 1.txt.locked", "!Put back all")
 
-	u.posts("/rewind/undo", undo, http.StatusSeeOther)
-	u.opens("/rewind/result")
+	u.posts("/files/undo", undo, http.StatusSeeOther)
+	u.opens("/files/result")
 	u.sees("Undone", `!name="run"`)
 	testfiles.Same(t, u.files(), attacked)
-	u.posts("/rewind/undo", undo, http.StatusConflict)
+	u.posts("/files/undo", undo, http.StatusConflict)
 }
 
 // The disk cannot hold both the encrypted files and the restored ones.
@@ -217,7 +253,7 @@ func TestRewindMakesRoom(t *testing.T) {
 			u.backUp(time.Now())
 		}
 		u.opens(rewindLink("~", h.Present(time.Time{})[0].ID))
-		u.sees("has only", `!value="exact"`)
+		u.sees("it has only", `!value="exact"`)
 		u.rewinds(u.form(mode))
 		u.sees("Home is back as it was", "To make room", "!Nothing was deleted", `!name="run"`)
 		testfiles.Same(t, testfiles.Describe(t, disk, "/Replaced"), good)
@@ -233,10 +269,13 @@ func TestRewindAfterDeletion(t *testing.T) {
 
 	u.opens("/")
 	u.sees("Everything is backed up", "60 files deleted")
-	u.follows("Review")
-	u.sees("<h1>Rewind Home/Photos/Rome", "60 deleted", "Bring back 60 files")
+	deletion := u.Machine().Deletions()[0]
+	u.opens(rewindLink(deletion.Path, deletion.Before.ID))
+	u.sees("missing from “Rome”", "before the deletion")
+	u.suggests("Put back 60 files")
 	u.follows("Include all of Home")
-	u.sees("<b>1 file</b> keeps its changes")
+	u.sees("1 file keeps its changes")
+	u.suggests(`value="missing"`)
 
 	form := u.form("missing")
 	u.rewinds(form)
@@ -248,7 +287,7 @@ func TestRewindAfterDeletion(t *testing.T) {
 
 	// Writing nothing is not a success, and must not offer to undo the restore before it.
 	u.rewinds(form)
-	u.sees("No file was brought back", `data-state="problem"`, `!name="run"`)
+	u.sees("No file was put back", `data-state="problem"`, `!name="run"`)
 }
 
 func TestDismissAlert(t *testing.T) {
@@ -272,15 +311,19 @@ func TestUndoOnlyOwnRewind(t *testing.T) {
 	need.Slow(t)
 	u := newRewindUser(t)
 	u.isAttacked()
-	u.opens("/rewind")
+	u.reviewsAttack()
 	u.rewinds(u.form("exact"))
 	undo := u.undoForm()
 
-	u.posts("/restore", url.Values{"path": {"~/Photos/Rome/1.jpg"}, "to": {"~/Desktop"}}, http.StatusOK)
+	a, _ := u.newApp()
+	_, err := a.Restore(t.Context(), u.Machine(), app.RestoreRequest{
+		Paths: []string{u.home("Photos/Rome/1.jpg")}, Options: history.RestoreOptions{To: u.home("Desktop"), At: time.Now().Add(-time.Hour)},
+	})
+	testfiles.Must(t, err)
 	before := u.files()
-	u.opens("/rewind/result")
+	u.opens("/files/result")
 	u.sees(`!name="run"`)
-	u.posts("/rewind/undo", undo, http.StatusConflict)
+	u.posts("/files/undo", undo, http.StatusConflict)
 	testfiles.Same(t, u.files(), before)
 }
 
@@ -288,7 +331,7 @@ func TestRewindWaitsForPrograms(t *testing.T) {
 	need.Slow(t)
 	u := newRewindUser(t)
 	u.isAttacked()
-	u.opens("/rewind")
+	u.reviewsAttack()
 	stale := u.form("exact")
 
 	holdOpen(t, u.home("HOW TO DECRYPT.txt"))
@@ -297,7 +340,7 @@ func TestRewindWaitsForPrograms(t *testing.T) {
 	u.sees("Nothing was changed", "sleep has HOW TO DECRYPT.txt open", `!name="run"`)
 	testfiles.Same(t, u.files(), before)
 
-	u.follows("Back to the timeline")
+	u.follows("Check again")
 	u.sees("<b>sleep</b> is using", `!value="exact"`)
 	u.rewinds(u.form("force"))
 	u.sees("Home is back as it was", "sleep still uses HOW TO DECRYPT.txt. Close it now")
@@ -310,7 +353,7 @@ func TestRewindRefusals(t *testing.T) {
 	u.write("Documents/new", "new")
 	u.backUp(time.Now().Add(-time.Hour))
 	u.isAttacked()
-	u.opens("/rewind")
+	u.reviewsAttack()
 	form := u.form("exact")
 	before := u.files()
 
@@ -321,7 +364,7 @@ func TestRewindRefusals(t *testing.T) {
 		name, value, _ := strings.Cut(field, "=")
 		wrong := maps.Clone(form)
 		wrong.Set(name, value)
-		u.posts("/rewind", wrong, status)
+		u.posts("/files/back", wrong, status)
 	}
 
 	h, err := history.Open(t.Context(), u.Machine(), history.From{})
@@ -331,16 +374,16 @@ func TestRewindRefusals(t *testing.T) {
 	_, err = h.Repository(b.Snapshot).Forget(t.Context(), snapshot.ForgetOptions{IDs: []string{b.ID}})
 	testfiles.Must(t, err)
 
-	u.posts("/rewind", form, http.StatusGone)
+	u.posts("/files/back", form, http.StatusGone)
 	u.opens(rewindLink("~", b.ID))
-	u.sees("This backup no longer exists", `!name="mode"`, `class="days"`)
+	u.sees("This backup no longer exists", `!name="mode"`, "Choose another time")
 	testfiles.Same(t, u.files(), before)
 }
 
 func TestRewindNeedsDisk(t *testing.T) {
 	u := newRewindUser(t)
 	u.isAttacked()
-	u.opens("/rewind")
+	u.reviewsAttack()
 	form := u.form("exact")
 
 	// An open target would follow its folder to the new name.
@@ -349,9 +392,9 @@ func TestRewindNeedsDisk(t *testing.T) {
 	testfiles.Must(t, err)
 	u.machine.Store(m)
 
-	u.opens("/rewind")
+	u.reviewsAttack()
 	u.sees("which is not connected", "data-live", `!name="mode"`)
-	u.posts("/rewind", form, http.StatusServiceUnavailable)
+	u.posts("/files/back", form, http.StatusServiceUnavailable)
 }
 
 // Without the journal, as on a new machine, the timeline still finds an attack that several backups saw in parts.
@@ -365,9 +408,35 @@ func TestTimelineFindsSlowAttack(t *testing.T) {
 	}
 	testfiles.Must(t, os.RemoveAll(u.Machine().Journal().Dir))
 
-	u.opens("/rewind")
-	u.sees("20 files encrypted", "Choose a day", `!name="mode"`)
-	u.follows("Review")
+	u.opens("/files")
+	u.follows("20 encrypted")
+	u.follows("<svg.*Take everything back")
 	u.rewinds(u.form("exact"))
 	testfiles.Same(t, u.files("/Replaced"), good)
+}
+
+// A hint to restore the missing files must not lead to a button that changes the others, even if no incident is known.
+func TestHintPutsBackOnlyMissingFiles(t *testing.T) {
+	u := newRewindUser(t)
+	h, err := u.History(t.Context(), "")
+	testfiles.Must(t, err)
+	u.write("Documents/letter 1.txt", "newer")
+	u.write("Documents/new", "new")
+	want := u.contents()
+	testfiles.Must(t, os.Remove(u.home("Documents/letter 2.txt")))
+
+	u.opens(u.buttonFor(action.RestoreMissing.For("~", h.Present(time.Time{})[0].ID)).Link)
+	u.suggests(`value="missing">Put back 1 file`)
+	u.sees(`!value="exact"`)
+	u.rewinds(u.form("missing"))
+	testfiles.Same(t, u.contents(), want)
+}
+
+// The preview of a backup from after the attack suggests the time before it.
+func TestRewindToEncryptedBackup(t *testing.T) {
+	u := newRewindUser(t)
+	u.isAttacked()
+	u.opens("/files")
+	u.follows("Take back to this time")
+	u.suggests(u.Machine().Alerts()[0].Before.ID)
 }

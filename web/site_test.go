@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"errors"
+	"html"
 	"io"
 	"net"
 	"net/http"
@@ -30,6 +31,7 @@ import (
 	"coffer/machine/history"
 	"coffer/machine/setup"
 	"coffer/seal"
+	"coffer/test/testuser"
 )
 
 // site is the page of a machine that backs up its home folder to the target "Backup". A stand-in plays the service.
@@ -114,6 +116,7 @@ func emptySite(t *testing.T) *site {
 		API: s.standIn, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop(),
 		Flows: offers, User: ordinaryUser,
 	})
+	s.timelines.patience = time.Hour
 	s.url = s.origin + s.access.root
 	server := &http.Server{Handler: s.Web}
 	go server.Serve(l)
@@ -189,6 +192,19 @@ func (s *site) post(t *testing.T, c *http.Client, path string, form url.Values) 
 		t.Fatal(err)
 	}
 	return resp, text(t, resp)
+}
+
+// restore submits a form that starts a restore, and returns the page with its result.
+func (s *site) restore(t *testing.T, c *http.Client, path string, form url.Values) (result string) {
+	t.Helper()
+	if resp, body := s.post(t, c, path, form); resp.StatusCode != http.StatusSeeOther {
+		t.Fatalf("%s: %s\n%s", path, resp.Status, body)
+	}
+	testuser.Eventually(t, "the end of the restore", func() bool {
+		_, result = s.get(t, c, "/files/result")
+		return !strings.Contains(result, "data-live")
+	})
+	return html.UnescapeString(result)
 }
 
 func text(t *testing.T, resp *http.Response) string {

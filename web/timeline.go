@@ -1,10 +1,14 @@
 package web
 
 import (
+	"context"
 	"math"
+	"path"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/singleflight"
 
 	"coffer/backup/change"
 	"coffer/backup/report"
@@ -13,7 +17,36 @@ import (
 	"coffer/machine/history"
 )
 
-// changeCounts are the numbers of files that one or more backups found to be different.
+// timelinePatience is how long a page waits for its timeline. Only the first one after a start takes longer, because it
+// compares a month of snapshots. The page then appears without the chart, and its script fetches that later.
+const timelinePatience = 200 * time.Millisecond
+
+// timelines computes the timelines of sources in the background.
+type timelines struct {
+	ctx      context.Context // ends when the service stops
+	patience time.Duration
+
+	cache   history.TimelineCache
+	running singleflight.Group
+}
+
+func newTimelines(ctx context.Context, patience time.Duration) *timelines {
+	return &timelines{ctx: ctx, patience: patience}
+}
+
+// get returns the timeline of a source, and whether it was ready in time.
+func (t *timelines) get(ctx context.Context, h *history.History, source string) ([]history.Point, bool) {
+	done := t.running.DoChan(h.Main.Host+"\x00"+source, func() (any, error) { return t.cache.Timeline(t.ctx, h, source) })
+	select {
+	case result := <-done:
+		return result.Val.([]history.Point), result.Err == nil
+	case <-ctx.Done():
+	case <-time.After(t.patience):
+	}
+	return nil, false
+}
+
+// changeCounts are the numbers of files that a backup found to be different.
 type changeCounts struct {
 	Added, Changed, Deleted, Encrypted int
 
@@ -39,14 +72,6 @@ func countsOf(p history.Point, incidents []history.Incident) changeCounts {
 	return c
 }
 
-func (c *changeCounts) add(more changeCounts) {
-	c.Added += more.Added
-	c.Changed += more.Changed
-	c.Deleted += more.Deleted
-	c.Encrypted += more.Encrypted
-	c.massDeletion = c.massDeletion || more.massDeletion
-}
-
 // countPart is one kind of change. Kind is both the word for the user and the CSS class.
 type countPart struct {
 	Kind     string
@@ -62,21 +87,15 @@ func number(n int) string {
 	return digits
 }
 
-func (c changeCounts) gains() []countPart {
-	return []countPart{{Kind: "added", Files: c.Added}, {Kind: "changed", Files: c.Changed}}
-}
-
-func (c changeCounts) losses() []countPart {
-	return []countPart{
-		{Kind: "encrypted", Files: c.Encrypted, Alarming: true},
-		{Kind: "deleted", Files: c.Deleted, Alarming: c.massDeletion},
-	}
-}
-
 // Parts returns the counts that are not zero, the alarming ones first.
 func (c changeCounts) Parts() []countPart {
 	var alarming, ordinary []countPart
-	for _, p := range append(c.gains(), c.losses()...) {
+	for _, p := range []countPart{
+		{Kind: "added", Files: c.Added},
+		{Kind: "changed", Files: c.Changed},
+		{Kind: "encrypted", Files: c.Encrypted, Alarming: true},
+		{Kind: "deleted", Files: c.Deleted, Alarming: c.massDeletion},
+	} {
 		if p.Files > 0 && p.Alarming {
 			alarming = append(alarming, p)
 		} else if p.Files > 0 {
@@ -86,136 +105,257 @@ func (c changeCounts) Parts() []countPart {
 	return append(alarming, ordinary...)
 }
 
-// chartDay is a column of the chart. Added and changed files rise above the axis, and deleted and encrypted ones hang
-// below it, so that trouble is visible without telling colours apart.
-type chartDay struct {
-	changeCounts
-	Name     string // such as "Tuesday 29 December"
-	Tick     string // the label on the axis, if the day has one
-	Axis     float64
-	Bars     []bar
-	Incident report.GapKind // the kind of the day's incident, if any
-	Link     string         // selects the time before the incident, or else the end of the day; "" before the first backup
-	Selected bool           // the chosen backup is from this day
-	Unknown  bool           // some backups of the day could not be compared
+// dock is the panel below a folder, in which the user moves through time.
+type dock struct {
+	Time           time.Time // of the backup that is shown
+	Earlier, Later time.Time // see [history.Folder]
+	Past           bool
+	TakeBack       string // the URL of the preview; "" if the folder cannot be taken back
 
-	date time.Time // as from [calendar.Day]
+	Pending bool // the timeline is not ready, so the other fields are empty
+	Unknown bool // some backups could not be compared
+	Chart   *chart
+	Marks   []mark
+	Backups []backupRow
 }
 
-// bar is a rectangle in a column, measured from the top.
+// mark is a time at which files were deleted or encrypted.
+type mark struct {
+	Kind  string // "encrypted" or "deleted"
+	Files int
+	Time  time.Time
+	Link  string // shows the folder just before
+
+	Folder backupPath // only from [recentDeletions]
+}
+
+// recentDeletions returns the latest deletions of visible files in a source, newest first, and only one for each folder.
+func recentDeletions(source backupPath, points []history.Point) (all []mark) {
+	const shown = 5
+	for _, p := range slices.Backward(points) {
+		folder := source.To(path.Join(source.Path, p.Visible.Folder)).Then(time.Time{})
+		listed := slices.ContainsFunc(all, func(m mark) bool { return m.Folder == folder })
+		if p.Visible.Deleted > 0 && !listed && len(all) < shown {
+			before := folder.Then(p.Before.Time).Link("/files")
+			all = append(all, mark{Kind: "deleted", Files: p.Visible.Deleted, Time: p.Snapshot.Time, Link: before, Folder: folder})
+		}
+	}
+	return all
+}
+
+// Moment returns the time that is shown.
+func (d *dock) Moment() string { return capital(longTime(d.Time)) }
+
+// Day returns the day that is shown, for a date field.
+func (d *dock) Day() string { return d.Time.In(calendar.Zone()).Format(time.DateOnly) }
+
+// longTime formats t as in "today, 09:12" or "Tuesday 6 October, 18:40". Unlike [human.When], it always has the hour.
+func longTime(t time.Time) string {
+	t = t.In(calendar.Zone())
+	switch day := human.Day(t, time.Now()); {
+	case day == "today" || day == "yesterday":
+		return day + t.Format(", 15:04")
+	case time.Since(t) > 300*24*time.Hour:
+		return t.Format("2 January 2006, 15:04")
+	}
+	return t.Format("Monday 2 January, 15:04")
+}
+
+// capital returns s with a capital first letter, which must be ASCII.
+func capital(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
+
+// addTimeline adds the changes of the folder's source to the dock. deletions are marked as well, although they
+// are too small to be incidents.
+func (d *dock) addTimeline(folder backupPath, points []history.Point, incidents []history.Incident, deletions []mark) {
+	for _, i := range incidents {
+		m := mark{Kind: "deleted", Files: i.Files, Time: i.Start, Link: folder.To(i.Path).Then(i.Before.Time).Link("/files")}
+		if i.Kind == report.Ransomware {
+			m.Kind = "encrypted"
+			m.Link = folder.Then(i.Before.Time).Link("/files")
+		}
+		d.Marks = append(d.Marks, m)
+	}
+	for _, small := range deletions {
+		if !slices.ContainsFunc(d.Marks, func(m mark) bool { return m.Time.Equal(small.Time) }) {
+			d.Marks = append(d.Marks, small)
+		}
+	}
+
+	chosen := 0
+	for i, p := range points {
+		d.Unknown = d.Unknown || p.Err != nil
+		if !p.Snapshot.Time.After(d.Time) {
+			chosen = i
+		}
+	}
+	if len(points) < 2 {
+		return
+	}
+
+	d.Backups = backupRows(points, incidents, folder, chosen)
+	position := folder.At
+	if position.IsZero() {
+		position = d.Time
+	}
+	d.Chart = newChart(points, d.Marks, position, d.Past)
+}
+
+// chart draws the changes of a source over time, below a slider. Each step of the slider passes one wide bar.
+type chart struct {
+	Min, Max, Step, Value int64  // of the slider, in seconds since 1970
+	Labels                string // the backup that each value shows, separated by "|"
+
+	Wide, Narrow []bar
+	Ticks        []tick
+	Flags        []chartFlag
+}
+
+// bar is a column of the chart. X and Width are percentages, and Y and Height are pixels.
 type bar struct {
-	Kind      string
-	Y, Height float64
+	Class     string
+	X, Width  float64
+	Y, Height int
+}
+
+// tick is a label on the axis, at a percentage of its length.
+type tick struct {
+	X            float64
+	Text, Anchor string
+}
+
+// chartFlag labels a mark in the chart. It takes the part of the width from X, in per cent.
+type chartFlag struct {
+	mark
+	X, Width float64
+	Before   bool // the text ends at the bar instead of beginning there
 }
 
 const (
-	chartDays   = int(change.Lookback/(24*time.Hour)) + 1
-	chartHeight = 100.0 // as in the viewBox of a column
-	leastBar    = 1.5   // keeps a single file visible
+	wideBars   = 120
+	narrowBars = 30
+	tickCount  = 5
+	lowestBar  = 3
+	highestBar = 36
+	baseline   = 60 // pixels from the top, which leaves room for the flags
+	flagWidth  = 30 // per cent; enough for a flag on a phone
 )
 
-// dayOf returns the calendar day of t in the user's time zone.
-func dayOf(t time.Time) time.Time { return calendar.Day(t.In(calendar.Zone())) }
-
-// chart builds the timeline's columns, one per day up to the day of the last snapshot. Each links to a page that shows
-// what restoring folder to that day would change.
-func chart(points []history.Point, incidents []history.Incident, folder string, chosen time.Time) []chartDay {
-	last := dayOf(points[len(points)-1].Snapshot.Time)
-	days := make([]chartDay, chartDays)
-	for i := range days {
-		age := chartDays - 1 - i
-		d := &days[i]
-		d.date = last.AddDate(0, 0, -age)
-		d.Name = d.date.Format("Monday 2 January")
-		if age%7 == 0 {
-			d.Tick = d.date.Format("2 Jan")
+// newChart returns the chart of at least two points, with the slider at position, or at the end unless past is set.
+func newChart(points []history.Point, marks []mark, position time.Time, past bool) *chart {
+	// The first value must not be before the first backup, nor the last before the newest.
+	newest := points[len(points)-1].Snapshot.Time
+	c := &chart{Min: max(points[0].Snapshot.Time.Unix(), newest.Add(-change.Lookback).Unix()) + 1}
+	span := newest.Unix() + 1 - c.Min
+	c.Step = max(1, (span+wideBars-1)/wideBars)
+	c.Max = c.Min + wideBars*c.Step
+	c.Value = c.Max
+	if past {
+		c.Value = c.Min + int64(c.column(position, wideBars))*c.Step
+		if (position.Unix()-c.Min)%c.Step == 0 || position.Equal(points[0].Snapshot.Time) { // the slider has chosen it
+			c.Value = min(max(position.Unix(), c.Min), c.Max)
 		}
-		if d.date.Equal(dayOf(time.Now())) {
-			d.Tick = "Today"
-		}
-		d.Selected = !chosen.IsZero() && d.date.Equal(dayOf(chosen))
-		d.addPoints(points, incidents, folder)
-		d.markIncident(incidents)
 	}
 
-	drawBars(days)
-	return days
+	var labels []string
+	shown := 0
+	for at := c.Min; at <= c.Max; at += c.Step {
+		for shown+1 < len(points) && points[shown+1].Snapshot.Time.Unix() < at {
+			shown++
+		}
+		labels = append(labels, capital(longTime(points[shown].Snapshot.Time)))
+	}
+	c.Labels = strings.Join(labels, "|")
+
+	c.Wide = c.bars(points, marks, wideBars)
+	c.Narrow = c.bars(points, marks, narrowBars)
+	c.addTicks(newest)
+	c.addFlags(marks)
+	return c
 }
 
-// addPoints sums the file changes of the snapshots made on day d. It also sets the day's link, which previews rolling
-// folder back to the end of that day.
-func (d *chartDay) addPoints(points []history.Point, incidents []history.Incident, folder string) {
-	latest := ""
-	for _, p := range points {
-		date := dayOf(p.Snapshot.Time)
-		if !date.After(d.date) {
-			latest = p.Snapshot.ID
-		}
-		if date.Equal(d.date) {
-			d.add(countsOf(p, incidents))
-			d.Unknown = d.Unknown || p.Err != nil
-		}
-	}
-	if latest != "" {
-		d.Link = rewindLink(folder, latest)
-	}
+// column returns which of n equal parts of the chart contains t.
+func (c *chart) column(t time.Time, n int) int {
+	return min(max(int((t.Unix()-c.Min)*int64(n)/(c.Max-c.Min)), 0), n-1)
 }
 
-// markIncident flags the day if a ransomware attack or mass deletion began on it. The day then links to the last
-// snapshot before the incident. If there were several, ransomware takes priority, then the earliest. The slice must be
-// sorted newest first.
-func (d *chartDay) markIncident(incidents []history.Incident) {
-	for _, i := range incidents {
-		outranked := d.Incident == report.Ransomware && i.Kind != report.Ransomware
-		if dayOf(i.Start).Equal(d.date) && !outranked {
-			d.Incident = i.Kind
-			d.Link = rewindLink(i.Path, i.Before.ID)
+// bars returns n bars. Their heights grow with the square root of the number of files, so that a quiet day stays
+// visible next to a busy one. A mark has the full height.
+func (c *chart) bars(points []history.Point, marks []mark, n int) (bars []bar) {
+	files, kinds := make([]int, n), make([]string, n)
+	for _, p := range points[1:] {
+		i := c.column(p.Snapshot.Time, n)
+		files[i] += p.Added + p.Changed + p.Moved + p.Deleted + p.Encrypted
+		kinds[i] = "saved"
+	}
+	for _, m := range marks {
+		if i := c.column(m.Time, n); m.Time.Unix() >= c.Min && kinds[i] != "encrypted" {
+			files[i], kinds[i] = 0, m.Kind
 		}
 	}
-}
 
-// drawBars computes each day's bars, with added and changed files above the horizontal axis and deleted and encrypted
-// files below it. All days share one scale and axis position, chosen so that the bars fill the chart's height.
-// Heights grow with the square root of the file count, so that ordinary days stay visible next to a ransomware
-// attack.
-func drawBars(days []chartDay) {
-	up, down := 1.0, 1.0
-	for _, d := range days {
-		up = max(up, math.Sqrt(float64(d.Added+d.Changed)))
-		down = max(down, math.Sqrt(float64(d.Deleted+d.Encrypted)))
-	}
-
-	scale := (chartHeight - 2*leastBar) / (up + down)
-	axis := leastBar + up*scale
-	for i, d := range days {
-		days[i].Axis = axis
-		days[i].Bars = append(stack(d.gains(), axis, -scale), stack(d.losses(), axis, scale)...)
-	}
-}
-
-// stack returns the segments of a stacked bar, one for each part that has files. The bar starts at y = axis and
-// extends downwards, or upwards if scale is negative.
-func stack(parts []countPart, axis, scale float64) (bars []bar) {
-	total := 0
-	for _, p := range parts {
-		total += p.Files
-	}
-
-	edge := axis
-	for _, p := range parts {
-		if p.Files == 0 {
-			continue
+	most := max(slices.Max(files), 10)
+	width := 100 / float64(n)
+	for i, kind := range kinds {
+		b := bar{Class: kind, X: (float64(i) + 0.22) * width, Width: 0.56 * width, Height: highestBar}
+		switch kind {
+		case "":
+			b.Class, b.Height = "idle", lowestBar
+		case "saved":
+			b.Height = lowestBar + int((highestBar-2*lowestBar)*math.Sqrt(float64(files[i])/float64(most)))
+			if c.Min+int64(i)*(c.Max-c.Min)/int64(n) >= c.Value {
+				b.Class += " later"
+			}
 		}
-		share := float64(p.Files) / float64(total)
-		height := max(leastBar, share*math.Abs(scale)*math.Sqrt(float64(total)))
-		next := edge + math.Copysign(height, scale)
-		bars = append(bars, bar{Kind: p.Kind, Y: min(edge, next), Height: height})
-		edge = next
+		b.Y = baseline - b.Height
+		bars = append(bars, b)
 	}
 	return bars
 }
 
-// backupRow is a backup in the list next to the preview.
+func (c *chart) addTicks(newest time.Time) {
+	layout := "2 Jan"
+	if span := time.Duration(c.Max-c.Min) * time.Second; span < 24*time.Hour {
+		layout = "15:04"
+	} else if span < tickCount*24*time.Hour {
+		layout = "Mon 15:04"
+	}
+
+	for i := range int64(tickCount - 1) {
+		at := time.Unix(c.Min+i*(c.Max-c.Min)/(tickCount-1), 0).In(calendar.Zone())
+		c.Ticks = append(c.Ticks, tick{X: float64(i) * 100 / (tickCount - 1), Text: at.Format(layout), Anchor: "middle"})
+	}
+	c.Ticks[0].Anchor = "start"
+	c.Ticks = append(c.Ticks, tick{X: 100, Text: capital(human.Day(newest, time.Now())), Anchor: "end"})
+}
+
+// addFlags labels as many marks as fit, beginning with the attacks. The menu of times lists them all.
+func (c *chart) addFlags(marks []mark) {
+	for _, kind := range []string{"encrypted", "deleted"} {
+		for _, m := range marks {
+			column := float64(c.column(m.Time, wideBars))
+			f := chartFlag{mark: m, X: column * 100 / wideBars, Width: flagWidth}
+			if f.Before = f.X+flagWidth > 100; f.Before {
+				f.X = (column+1)*100/wideBars - flagWidth
+			}
+
+			// A flag rarely fills half of its width.
+			overlaps := func(other chartFlag) bool { return math.Abs(other.middle()-f.middle()) < flagWidth/2 }
+			if m.Kind == kind && m.Time.Unix() >= c.Min && !slices.ContainsFunc(c.Flags, overlaps) {
+				c.Flags = append(c.Flags, f)
+			}
+		}
+	}
+}
+
+// middle estimates the centre of the flag's text.
+func (f chartFlag) middle() float64 {
+	if f.Before {
+		return f.X + f.Width*3/4
+	}
+	return f.X + f.Width/4
+}
+
+// backupRow is a backup in the menu of times.
 type backupRow struct {
 	changeCounts
 	When     string
@@ -225,23 +365,21 @@ type backupRow struct {
 	Unknown  bool // it could not be compared
 }
 
-// neighbours is how many backups the list has at least on either side of the chosen one.
-const neighbours = 3
+// neighbours is how many backups the list has on either side of the chosen one.
+const neighbours = 2
 
-// backupRows returns the list of backups shown beside the preview, oldest first. It includes all backups made on the
-// same day as points[chosen], and the few immediately before and after the chosen backup regardless of their day.
-func backupRows(points []history.Point, incidents []history.Incident, folder string, chosen int) []backupRow {
+// backupRows returns the list of backups in the menu of times, newest first: points[chosen] and its neighbours.
+func backupRows(points []history.Point, incidents []history.Incident, folder backupPath, chosen int) []backupRow {
 	var rows []backupRow
 	var times []time.Time
-	for i, p := range points {
-		near := chosen-neighbours <= i && i <= chosen+neighbours
-		if !near && !dayOf(p.Snapshot.Time).Equal(dayOf(points[chosen].Snapshot.Time)) {
+	for i, p := range slices.Backward(points) {
+		if i < chosen-neighbours || i > chosen+neighbours {
 			continue
 		}
 		times = append(times, p.Snapshot.Time)
 		rows = append(rows, backupRow{
 			changeCounts: countsOf(p, incidents),
-			Link:         rewindLink(folder, p.Snapshot.ID),
+			Link:         folder.Then(p.Snapshot.Time).Link("/files"),
 			Selected:     i == chosen,
 			First:        p.Before == nil,
 			Unknown:      p.Err != nil,
@@ -249,7 +387,7 @@ func backupRows(points []history.Point, incidents []history.Incident, folder str
 	}
 
 	for i, text := range human.Moments(times, time.Now()) {
-		rows[i].When = text
+		rows[i].When = capital(text)
 	}
 	return rows
 }

@@ -78,9 +78,10 @@ func (w *Web) offered(routes map[string]handler) map[string]handler {
 
 	maps.DeleteFunc(routes, func(pattern string, _ handler) bool {
 		path := pattern[strings.IndexByte(pattern, '/'):]
-		return !strings.HasPrefix(path, "/restore") && !slices.Contains([]string{"/", "/events", "/logout"}, path)
+		restores := strings.HasPrefix(path, "/files") && path != "/files/back"
+		return !restores && !slices.Contains([]string{"/", "/events", "/logout"}, path)
 	})
-	routes["GET /{$}"] = w.do(func(*http.Request) error { return nil }, "/restore")
+	routes["GET /{$}"] = w.do(func(*http.Request) error { return nil }, "/files")
 	return routes
 }
 
@@ -89,5 +90,5 @@ func (w *Web) sections() []section {
 	if !w.visiting() {
 		return sections
 	}
-	return slices.DeleteFunc(slices.Clone(sections), func(s section) bool { return s.Paths[0] != "/restore" })
+	return slices.DeleteFunc(slices.Clone(sections), func(s section) bool { return s.Paths[0] != "/files" })
 }

@@ -35,9 +35,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/backup/snapshot"
 	"coffer/internal/ask"
 	"coffer/internal/human"
-	"coffer/machine/history"
 	"coffer/service"
 )
 
@@ -51,7 +51,7 @@ type Config struct {
 	Flows []ask.Offer
 	User  int // the ID of the user of this process; root runs no flow
 
-	// OnIdle is called when IdleLimit has passed without a click or a running request. It may be nil.
+	// OnIdle is called when IdleLimit has passed without a click, a running request or a restore. It may be nil.
 	IdleLimit time.Duration
 	OnIdle    func()
 }
@@ -63,8 +63,9 @@ type Web struct {
 	log       *zap.Logger
 	handler   http.Handler
 	wizard    *wizard
-	rewinder  *rewinder
-	timelines history.TimelineCache
+	restorer  *restorer
+	timelines *timelines
+	folders   snapshot.FolderCache
 	stopFlows context.CancelFunc
 }
 
@@ -73,11 +74,13 @@ func New(c Config) *Web {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Web{config: c, log: c.Log, access: newAccess(c.Port, c.Log), stopFlows: cancel}
 	w.wizard = w.newWizard(ctx)
-	w.rewinder = &rewinder{ctx: ctx}
+	w.restorer = &restorer{ctx: ctx}
+	w.timelines = newTimelines(ctx, timelinePatience)
 
 	views := w.wizard.idle.countClicks(w.routes())
 	if c.OnIdle != nil {
-		views = newIdleTimer(c.IdleLimit, c.OnIdle).countClicks(views)
+		w.restorer.idle = newIdleTimer(c.IdleLimit, c.OnIdle)
+		views = w.restorer.idle.countClicks(views)
 	}
 	w.handler = w.access.protect(views)
 	return w
@@ -86,11 +89,11 @@ func New(c Config) *Web {
 // ServeHTTP implements [http.Handler].
 func (w *Web) ServeHTTP(rw http.ResponseWriter, r *http.Request) { w.handler.ServeHTTP(rw, r) }
 
-// Close interrupts any running flow or rewind, waits for it to end, and prevents new ones from starting.
+// Close interrupts any running flow or restore, waits for it to end, and prevents new ones from starting.
 func (w *Web) Close() {
 	w.stopFlows()
 	w.wizard.interrupt()
-	w.rewinder.wait()
+	w.restorer.wait()
 }
 
 func (w *Web) routes() http.Handler {
@@ -100,18 +103,17 @@ func (w *Web) routes() http.Handler {
 		"POST /pause":           w.do(w.pause, "/"),
 		"POST /resume":          w.do(w.resume, "/"),
 		"POST /eject":           w.do(w.eject, "/?done=ejected"),
-		"GET /restore":          w.show(w.restore),
-		"GET /restore/file":     w.show(w.file),
-		"GET /restore/image":    w.image,
-		"GET /restore/heic.js":  w.heicScript,
-		"GET /restore/libheif":  w.heicCode,
-		"/restore/download":     w.download,
-		"POST /restore":         w.show(w.putBack),
-		"POST /restore/undo":    w.undo,
-		"GET /rewind":           w.showSlow(w.rewind),
-		"POST /rewind":          w.do(w.startRewind, "/rewind/result"),
-		"GET /rewind/result":    w.rewound,
-		"POST /rewind/undo":     w.do(w.undoRewind, "/rewind/result"),
+		"GET /files":            w.show(w.browse),
+		"GET /files/file":       w.show(w.file),
+		"GET /files/image":      w.image,
+		"GET /files/heic.js":    w.heicScript,
+		"GET /files/libheif":    w.heicCode,
+		"/files/download":       w.download,
+		"POST /files":           w.do(w.putBack, "/files/result"),
+		"GET /files/back":       w.showSlow(w.rewind),
+		"POST /files/back":      w.do(w.startRewind, "/files/result"),
+		"GET /files/result":     w.result,
+		"POST /files/undo":      w.do(w.undo, "/files/result"),
 		"POST /dismiss":         w.do(w.dismiss, "/?done=dismissed"),
 		"POST /dismiss/folder":  w.operate(leaveOut(false), "Saved", "/?done=saved"),
 		"POST /dismiss/cloud":   w.operate(leaveOut(true), "Saved", "/?done=saved"),

@@ -30,7 +30,7 @@ import (
 
 // readable are addresses that a signed-in user can read.
 func readable() []string {
-	all := []string{"/", "/restore/download?path=~/Recipes/cake.md", "/restore/download?path=~/Recipes", "/restore/image?path=~/Photos/1.jpg"}
+	all := []string{"/", "/files/download?path=~/Recipes/cake.md", "/files/download?path=~/Recipes", "/files/image?path=~/Photos/1.jpg"}
 	for _, path := range views {
 		all = append(all, path)
 	}
@@ -38,7 +38,7 @@ func readable() []string {
 }
 
 // writable are addresses that change something.
-var writable = []string{"/backup", "/pause", "/resume", "/eject", "/settings", "/notify", "/folders/add", "/folders/skip", "/folders/choose", "/folders/remove", "/flow/start", "/flow", "/flow/again", "/flow/leave", "/restore", "/restore/undo", "/rewind", "/rewind/undo", "/dismiss", "/dismiss/folder", "/dismiss/cloud", "/logout"}
+var writable = []string{"/backup", "/pause", "/resume", "/eject", "/settings", "/notify", "/folders/add", "/folders/skip", "/folders/choose", "/folders/remove", "/flow/start", "/flow", "/flow/again", "/flow/leave", "/files", "/files/undo", "/files/back", "/dismiss", "/dismiss/folder", "/dismiss/cloud", "/logout"}
 
 // TestHeaders: each answer tells the browser what it must not do. It never shows files from backups as pages.
 func TestHeaders(t *testing.T) {
@@ -46,7 +46,7 @@ func TestHeaders(t *testing.T) {
 	s := newSite(t)
 	c := s.client(t)
 	addresses := []string{s.origin + "/login", s.origin + "/assets/none", s.origin + "/nothing"}
-	for _, path := range append(readable(), "/nothing", "/restore/file?path=~/none") {
+	for _, path := range append(readable(), "/nothing", "/files/file?path=~/none") {
 		addresses = append(addresses, s.url+path)
 	}
 	for _, path := range addresses {
@@ -139,8 +139,8 @@ func TestRestoreWithoutUndo(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	_, body := s.post(t, s.client(t), "/restore", url.Values{"path": {"~/Recipes/cake.md"}, "to": {"~/Desktop"}})
-	if !strings.Contains(body, `data-state="ok"`) || !strings.Contains(body, "cannot be undone") || strings.Contains(body, "/restore/undo") {
+	body := s.restore(t, s.client(t), "/files", url.Values{"path": {"~/Recipes/cake.md"}, "to": {"~/Desktop"}})
+	if !strings.Contains(body, `data-state="ok"`) || !strings.Contains(body, "cannot be undone") || strings.Contains(body, "/files/undo") {
 		t.Error(body)
 	}
 }
@@ -155,7 +155,6 @@ func TestForms(t *testing.T) {
 		{"/settings", "name=when&value=at&time=12:30", `'12:30'`}, {"/settings", "name=when&value=change&time=12:30", `!'12:30'`}, {"/notify", "", "test"},
 		{"/folders/add", "path=" + s.dir + "/music&path=" + s.dir + "/films", "/films"}, {"/folders/add", "path=" + s.dir + "/films", "/films"}, {"/folders/remove", "folder=" + s.dir + "/music", "!/music"},
 		{"/folders/skip", "folder=~&patterns=*.iso%0D%0A%0D%0A+/a+b+", "['*.iso', '/a b']"},
-		{"/restore", "path=~/Recipes/cake.md&to=~/Desktop", "cake.md is in Desktop"}, {"/restore/undo", "", "The last restore was undone"},
 	} {
 		form, _ := url.ParseQuery(f.form)
 		resp, body := s.post(t, c, f.path, form)
@@ -164,7 +163,7 @@ func TestForms(t *testing.T) {
 			t.Errorf("%s %s: %d, %s, want %q\n%s", f.path, f.form, resp.StatusCode, got, f.want, body)
 		}
 	}
-	for path, form := range map[string]string{"/pause": "for=soon", "/folders/add": "", "/restore": "path=relative", "/flow/start": "flow=none", "/folders/skip": "folder=~&patterns=~/Videos"} {
+	for path, form := range map[string]string{"/pause": "for=soon", "/folders/add": "", "/files": "path=relative", "/flow/start": "flow=none", "/folders/skip": "folder=~&patterns=~/Videos"} {
 		values, _ := url.ParseQuery(form)
 		resp, body := s.post(t, c, path, values)
 		if resp.StatusCode < 400 || !strings.Contains(body, "<h1>") {
@@ -217,9 +216,9 @@ func TestRestoreUnchanged(t *testing.T) {
 	s := newSite(t)
 	c := s.client(t)
 	for path, undo := range map[string]bool{"~/Recipes/cake.md": false, "~/Recipes/old/cheese cake.md": true} {
-		resp, body := s.post(t, c, "/restore", url.Values{"path": {path}})
-		if resp.StatusCode != http.StatusOK || strings.Contains(body, "Undo") != undo || strings.Contains(body, "is already as it was") == undo {
-			t.Errorf("%s: %s\n%s", path, resp.Status, body)
+		body := s.restore(t, c, "/files", url.Values{"path": {path}})
+		if strings.Contains(body, "Undo") != undo || strings.Contains(body, "is already as it was") == undo {
+			t.Errorf("%s:\n%s", path, body)
 		}
 	}
 }
@@ -232,15 +231,15 @@ func TestDownload(t *testing.T) {
 	s := newSite(t)
 	s.Web.log = zap.New(core)
 	c := s.client(t)
-	if _, body := s.get(t, c, "/restore/download?path=~/Recipes/cake.md"); body != cake {
+	if _, body := s.get(t, c, "/files/download?path=~/Recipes/cake.md"); body != cake {
 		t.Errorf("got %q", body)
 	}
-	_, body := s.get(t, c, "/restore/download?path=~/Recipes")
+	_, body := s.get(t, c, "/files/download?path=~/Recipes")
 	z, err := zip.NewReader(strings.NewReader(body), int64(len(body)))
 	if err != nil || len(z.File) != 3 || z.File[2].Name != "Recipes/cake.md" {
 		t.Fatalf("archive: %v", err)
 	}
-	_, body = s.post(t, c, "/restore/download", url.Values{"pick": {"?path=~/Photos/1.jpg", "?path=~/Photos/gone.jpg"}})
+	_, body = s.post(t, c, "/files/download", url.Values{"pick": {"?path=~/Photos/1.jpg", "?path=~/Photos/gone.jpg"}})
 	if z, err := zip.NewReader(strings.NewReader(body), int64(len(body))); err != nil || len(z.File) != 2 {
 		t.Fatalf("archive of two files: %v", err)
 	}
@@ -248,7 +247,7 @@ func TestDownload(t *testing.T) {
 	rand.Read(long)
 	s.write("long cake.mp4", string(long))
 	s.backUp(time.Now())
-	resp, err := c.Get(s.url + "/restore/download?path=~/long%20cake.mp4")
+	resp, err := c.Get(s.url + "/files/download?path=~/long%20cake.mp4")
 	if err != nil || resp.StatusCode != http.StatusOK {
 		t.Fatal(resp, err)
 	}
@@ -277,7 +276,7 @@ func TestDownloadDatabase(t *testing.T) {
 	}
 	s.backUp(time.Now())
 	for second, want := range map[string]int{"db-wal": http.StatusOK, "other": http.StatusConflict} {
-		resp, _ := s.post(t, s.client(t), "/restore/download", url.Values{"pick": {"?path=~/db", "?path=~/" + second}})
+		resp, _ := s.post(t, s.client(t), "/files/download", url.Values{"pick": {"?path=~/db", "?path=~/" + second}})
 		if resp.StatusCode != want {
 			t.Errorf("with %s: %s", second, resp.Status)
 		}
@@ -291,7 +290,7 @@ func TestSameMinute(t *testing.T) {
 		s.write("Recipes/cake.md", text)
 		s.backUp(yesterday().Add(time.Duration(i) * time.Second))
 	}
-	_, body := s.get(t, s.client(t), "/restore/file?path=~/Recipes/cake.md")
+	_, body := s.get(t, s.client(t), "/files/file?path=~/Recipes/cake.md")
 	for _, seconds := range []string{":00</span>", ":01</span>"} {
 		if !regexp.MustCompile(`\d\d:\d\d` + seconds).MatchString(body) {
 			t.Errorf("no version with %s in %s", seconds, body)
@@ -357,8 +356,8 @@ func TestSingleFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := s.client(t)
-	_, page := s.get(t, c, "/restore")
-	link := regexp.MustCompile(`href="/\w+(/restore/file\?[^"]*)">.*>Recipes/cake.md<`).FindStringSubmatch(page)
+	_, page := s.get(t, c, "/files")
+	link := regexp.MustCompile(`href="/\w+(/files/file\?[^"]*)">.*>cake.md<`).FindStringSubmatch(page)
 	if link == nil {
 		t.Fatalf("no link to the file: %s", page)
 	}
@@ -380,10 +379,10 @@ func TestWayUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := s.client(t)
-	_, page := s.get(t, c, "/restore?path="+url.QueryEscape(dir+"/old"))
+	_, page := s.get(t, c, "/files?path="+url.QueryEscape(dir+"/old"))
 	nav := regexp.MustCompile(`(?s)<nav class="crumbs".*?</nav>`).FindString(page)
 	links := regexp.MustCompile(`href="/\w+([^"]*)"`).FindAllStringSubmatch(nav, -1)
-	if len(links) != 3 {
+	if len(links) != 2 {
 		t.Errorf("got %s", nav)
 	}
 	for _, l := range links {
@@ -407,7 +406,7 @@ func TestRestoreWarnsOfOpenFile(t *testing.T) {
 	defer editor.Wait()
 	defer editor.Process.Kill()
 
-	_, body := s.post(t, s.client(t), "/restore", url.Values{"path": {"~/Recipes/cake.md"}})
+	body := s.restore(t, s.client(t), "/files", url.Values{"path": {"~/Recipes/cake.md"}})
 	if !strings.Contains(body, "cake.md is back") || !strings.Contains(body, "Close it now") {
 		t.Error(body)
 	}

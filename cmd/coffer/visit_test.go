@@ -255,15 +255,19 @@ func TestVisitPage(t *testing.T) {
 		return string(body)
 	}
 
-	request("GET", "/restore", http.StatusUnauthorized)
+	request("GET", "/files", http.StatusUnauthorized)
 	answer, err := browser.PostForm(base+"/login", url.Values{"token": {link[2]}})
 	testfiles.Must(t, err)
 	testfiles.Must(t, answer.Body.Close())
-	base = strings.TrimSuffix(answer.Request.URL.String(), "/restore")
-	if got := request("GET", "/", http.StatusOK); !strings.Contains(got, "All folders") || strings.Contains(got, "/settings") {
+	base = strings.TrimSuffix(answer.Request.URL.String(), "/files")
+	if got := request("GET", "/", http.StatusOK); !strings.Contains(got, "Search by name") || strings.Contains(got, "/settings") {
 		t.Errorf("the first view is %s", got)
 	}
-	request("POST", "/restore?path=~/letter", http.StatusOK)
+	request("POST", "/files?path=~/letter", http.StatusOK)
+	testuser.Eventually(t, "the restore", func() bool {
+		return strings.Contains(request("GET", "/files/result", http.StatusOK), "letter is back")
+	})
+	request("GET", "/files/back?path=~", http.StatusNotFound)
 	if got := p.Read("letter"); got != "dear" {
 		t.Errorf("the letter is %q", got)
 	}

@@ -40,13 +40,17 @@ func TestDemoWithFolder(t *testing.T) {
 			ask, login := pageClient(t, demo.Reads(`(http://\S+)\s`)[1])
 			ask("/login", login)
 			testuser.Eventually(t, "the first backup", func() bool {
-				_, page := ask("/restore?find=Ben", nil)
+				_, page := ask("/files?find=Ben", nil)
 				return strings.Contains(page, "to Ben")
 			})
 
 			m.Write("My letters/to Ben", "Dear Ben, this is new.")
 			before := describe(t, m.Home)
-			ask("/restore", url.Values{"path": {m.Path("My letters/to Ben")}})
+			ask("/files", url.Values{"path": {m.Path("My letters/to Ben")}})
+			testuser.Eventually(t, "the end of the restore", func() bool {
+				_, page := ask("/files/result", nil)
+				return !strings.Contains(page, "data-live")
+			})
 			demo.Interrupts()
 			demo.Ends(0)
 

@@ -71,7 +71,7 @@ func visit(t *testing.T, link, name string) {
 	}
 	ask("/login", login, "Everything is backed up")
 	ask("/settings", nil, "Recovery sheet", "Password")
-	ask("/restore?find="+name, nil, name+".txt")
+	ask("/files?find="+name, nil, name+".txt")
 }
 
 // browse starts a Chromium.

@@ -249,9 +249,9 @@ func (a *album) checkLocalPage(hostile string) {
 	a.Shows(0, "Everything is backed up", "coffer", "status")
 	a.visit(strings.TrimSpace(a.coffer("web", "--print")))
 	a.sees("Overview")
-	restore, err := a.evaluate(`document.querySelector("nav [href$='/restore']").href`)
+	files, err := a.evaluate(`document.querySelector("nav [href$='/files']").href`)
 	must(a.T, err)
-	openFolder := func() { a.visit(restore + "?path=~/docs") }
+	openFolder := func() { a.visit(files + "?path=~/docs") }
 	tile := func(name string) string { return fmt.Sprintf("[id='/%s']", name) }
 
 	openFolder()
@@ -267,12 +267,12 @@ func (a *album) checkLocalPage(hostile string) {
 	a.shows(tile("portrait.heic"), "240x320 upright")
 
 	for _, view := range largeViews {
-		a.visit(restore + "/file?path=~/docs/" + view.name)
+		a.visit(files + "/file?path=~/docs/" + view.name)
 		a.shows(".preview", view.want)
 		a.sees("Taken on " + view.date)
 		a.shot(view.name)
 	}
-	a.visit(restore + "/file?path=~/docs/hevc.mov")
+	a.visit(files + "/file?path=~/docs/hevc.mov")
 	a.shows(".preview", "480x270 upright", cannotPlay+" Download it and open the saved file.")
 	a.shot("hevc.mov")
 

@@ -131,8 +131,8 @@ func TestWindowsService(t *testing.T) {
 	w.shows(0, "Everything is backed up", "status")
 	page := w.openPage()
 	page("/", "keep it plugged in", "safe to remove") // the S3 endpoint uses the disk
-	page("/restore?find=new.txt", "Home/Post/2025/new.txt", "never saved")
-	page("/restore/file?path="+url.QueryEscape(inHome+`Post\2025\new.txt`), "Dear Anna", "never saved")
+	page("/files?find=new.txt", "Post/2025/new.txt", "never saved")
+	page("/files/file?path="+url.QueryEscape(inHome+`Post\2025\new.txt`), "Dear Anna", "never saved")
 
 	w.must("off", "--yes")
 	if _, err := os.Stat(w.home(stateOnWindows, "control.sock")); err == nil || w.explorer("get", runKey, "coffer") != "" {
@@ -210,8 +210,8 @@ func TestWindowsDisk(t *testing.T) {
 	w.shows(3, "never saved", "restore", "~/always.pst", "--to", `C:\out`)
 	page := w.openPage()
 	page("/", "See which", "Eject")
-	page("/restore?find=always", "never saved", "1 version")
-	page("/restore/file?path=~/always.pst", "never saved", "Download")
+	page("/files?find=always", "never saved", "1 version")
+	page("/files/file?path=~/always.pst", "never saved", "Download")
 
 	must(t, errors.Join(release.Close(), lock.Wait()))
 	w.must("backup")

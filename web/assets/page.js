@@ -91,7 +91,7 @@ function replaceView(main, next) {
 // announceChanges tells screen readers about the headlines and notices that are new in next. Running work is announced
 // only when it starts, because its figures change every second.
 function announceChanges(main, next) {
-  const statuses = (view) => [...view.querySelectorAll(".hero h1, .notice")];
+  const statuses = (view) => [...view.querySelectorAll(".hero h1, .result h1, .notice")];
   const identity = (e) => (e.closest("[data-state=busy]") ? "busy" : e.textContent);
   const known = new Set(statuses(main).map(identity));
   const news = statuses(next).filter((e) => !known.has(identity(e)));
@@ -160,64 +160,6 @@ function watch() {
   open();
 }
 
-// choosing lets the user choose files with the mouse, with Shift for a range, and with the keyboard. Each list is one
-// stop of the Tab key. Inside it, the arrow keys move, and Space chooses.
-function choosing(form) {
-  const boxes = (within) => [...within.querySelectorAll("[name=pick]:enabled")];
-  const count = () => (form.querySelector("output").value = `${boxes(form).filter((b) => b.checked).length} chosen`);
-  let anchor = null;
-  const set = (box, checked, range) => {
-    const all = boxes(form);
-    const ends = [all.indexOf(range && anchor ? anchor : box), all.indexOf(box)];
-    for (const b of all.slice(Math.min(...ends), Math.max(...ends) + 1)) b.checked = checked;
-    anchor = box;
-    count();
-  };
-  form.addEventListener("click", (e) => {
-    const box = e.target.closest("li")?.querySelector("[name=pick]:enabled");
-    if (e.target === box) return set(box, box.checked, e.shiftKey);
-    if (!box || !e.detail || !e.target.closest(".tiles") || !(e.shiftKey || form.querySelector(":checked"))) return;
-    e.preventDefault(); // once a file is chosen, a click on a photo chooses it, too
-    set(box, !box.checked, e.shiftKey);
-  });
-  form.addEventListener("reset", () => {
-    // The buttons for the chosen files disappear, and the focus must not disappear with them.
-    if (!form.querySelector(".chosen :focus")) return;
-    form.querySelector("li:has(:checked) a")?.focus();
-  });
-  for (const button of form.querySelectorAll("[data-all]")) {
-    button.hidden = false;
-    button.addEventListener("click", () => {
-      for (const b of boxes(button.closest("section"))) b.checked = true;
-      count();
-    });
-  }
-  for (const list of form.querySelectorAll("ul")) {
-    const links = [...list.querySelectorAll("a")];
-    let stop = links[0];
-    for (const e of list.querySelectorAll("a, input")) e.tabIndex = e === stop ? 0 : -1;
-    list.addEventListener("focusin", (e) => {
-      stop.tabIndex = -1;
-      stop = e.target.closest("li").querySelector("a");
-      stop.tabIndex = 0;
-    });
-    list.addEventListener("keydown", (e) => {
-      const row = list.matches(".tiles") ? getComputedStyle(list).gridTemplateColumns.split(" ").length : 1;
-      const step = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: -row, ArrowDown: row, Home: -Infinity, End: Infinity }[e.key];
-      const box = stop.parentNode.querySelector("[name=pick]:enabled");
-      if (e.altKey || e.ctrlKey || e.metaKey) return;
-      if (step) links[Math.max(0, Math.min(links.length - 1, links.indexOf(stop) + step))].focus();
-      else if (e.key === " " && box && e.target !== box) set(box, !box.checked, e.shiftKey);
-      else return;
-      e.preventDefault();
-    });
-  }
-  addEventListener("pageshow", () => {
-    count();
-    form.querySelector("li:target a")?.focus(); // the file that the user has come back from
-  });
-}
-
 // An open menu closes with Escape, and when something else is clicked. Otherwise, a key follows the link that names it.
 addEventListener("click", (e) => {
   for (const menu of document.querySelectorAll(".menu[open]")) if (!menu.contains(e.target)) menu.open = false;
@@ -227,8 +169,8 @@ addEventListener("keydown", (e) => {
   if (menu && e.key === "Escape") {
     menu.open = false;
     menu.querySelector("summary").focus();
-  } else if (e.key === "Escape" && chooser) {
-    chooser.reset();
+  } else if (e.key === "Escape" && document.querySelector(".choose")) {
+    document.querySelector(".choose").reset();
   } else if (!menu && !e.altKey && !e.ctrlKey && !e.metaKey && !e.shiftKey) {
     document.querySelector(`[data-key="${CSS.escape(e.key)}"]`)?.click();
   }
@@ -263,14 +205,5 @@ addEventListener("click", async (e) => {
   e.target.textContent = document.getElementById("announcer").textContent = "Copied";
 });
 
-// Centre the chosen backup in its list. scrollIntoView would also scroll the page.
-const chosenBackup = document.querySelector(".backups [aria-current]");
-if (chosenBackup) {
-  const list = chosenBackup.closest("ul");
-  list.scrollTop = chosenBackup.offsetTop - (list.clientHeight - chosenBackup.offsetHeight) / 2;
-}
-
-const chooser = document.querySelector(".choose");
-if (chooser) choosing(chooser);
 if (!location.hash) focusStart();
 watch();

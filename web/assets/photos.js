@@ -11,10 +11,10 @@ async function bytesFrom(address, options) {
 // startHEIC is for media.js. The script of the worker comes with its own policy, which forbids the network.
 async function startHEIC() {
   // This answer also proves that the process still has the port, so the script comes from it.
-  const wasm = await (await bytesFrom(`${root}/restore/libheif`)).arrayBuffer();
+  const wasm = await (await bytesFrom(`${root}/files/libheif`)).arrayBuffer();
   if (wasm.byteLength === 0) return null;
 
-  const worker = new Worker(policy.createScriptURL(`${root}/restore/heic.js`));
+  const worker = new Worker(policy.createScriptURL(`${root}/files/heic.js`));
   worker.postMessage({ wasm }, [wasm]);
   return worker;
 }
@@ -34,7 +34,7 @@ function fileOf(element) {
 // sharpen covers the thumbnails of the camera with sharp pictures. It leaves some connections free.
 function sharpen() {
   const grid = new media.Grid(3);
-  for (const link of document.querySelectorAll(".tiles [data-url]")) grid.add(link.parentNode, fileOf(link), link);
+  for (const frame of document.querySelectorAll(".tiles [data-url]")) grid.add(frame.closest("li"), fileOf(frame), frame);
 }
 
 // showLarge shows the photo or video of a stage, or the reason why it cannot.
@@ -87,8 +87,8 @@ async function showPDF(placeholder) {
 if (navigator.pdfViewerEnabled) document.querySelectorAll("[data-pdf]").forEach(showPDF);
 
 // A file without a thumbnail shows its icon until the sharp picture arrives.
-addEventListener("error", (e) => e.target.matches?.(".tiles img") && (e.target.hidden = true), true);
-for (const image of document.querySelectorAll(".tiles img")) {
+addEventListener("error", (e) => e.target.matches?.(":is(.tiles, .found) img") && (e.target.hidden = true), true);
+for (const image of document.querySelectorAll(":is(.tiles, .found) img")) {
   if (image.complete && !image.naturalWidth && image.currentSrc) image.hidden = true;
 }
 

@@ -4,13 +4,11 @@ import (
 	"archive/zip"
 	"compress/flate"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"mime"
 	"net/http"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -20,137 +18,12 @@ import (
 
 	"go.uber.org/zap"
 
-	"coffer/app"
 	"coffer/backup/report"
 	"coffer/backup/snapshot"
-	"coffer/daemon"
-	"coffer/internal/advice"
-	"coffer/internal/ask"
-	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine/history"
 	"coffer/upstream"
 )
-
-// restoredView is the result of a restore.
-type restoredView struct {
-	Folder backupPath // to return to
-	Item   string     // the name in Folder that gets the focus then
-	Text   string
-	Kept   string // the folder with the files that were replaced
-	Gaps   []report.Gap
-	Notes  []ask.Message
-	Undo   bool
-}
-
-// putBack restores the picked files and folders, and shows the result. One undo reverses all of them.
-func (w *Web) putBack(r *http.Request) (page, error) {
-	all, err := w.picked(r)
-	if err != nil {
-		return page{}, err
-	}
-
-	var o history.RestoreOptions
-	if to := trimmedField(r, "to"); to != "" {
-		dir, _ := os.UserHomeDir() // the settings need it, too
-		if o.To, err = config.Expand(dir, to); err != nil {
-			return page{}, err
-		}
-	}
-	var items []app.RestoreItem
-	for _, v := range all {
-		items = append(items, app.RestoreItem{Path: v.absolute(), At: v.At})
-	}
-
-	// The restore finishes even if the user closes the tab.
-	a, t := w.newApp()
-	result, err := a.RestoreItems(context.WithoutCancel(r.Context()), all[0].history, items, o)
-	if result == nil {
-		return page{}, err
-	}
-
-	b := restoredView{Folder: all[0].Up().Then(time.Time{}), Item: all[0].Name(), Gaps: result.Gaps}
-	b.Notes = t.warnings(result.Gaps...)
-	for _, got := range result.Restored {
-		if len(got.Replaced) > 0 {
-			b.Kept = config.FolderName(filepath.Dir(got.Replaced[0].To))
-		}
-		for _, owner := range got.NewOwners {
-			b.Notes = append(b.Notes, ask.Message{Text: owner.String()})
-		}
-	}
-	b.Notes = ask.Distinct(b.Notes)
-
-	cannotUndo := func(got history.Restored) bool { return got.NoUndo != "" }
-	b.Undo = changedFiles(result) && !slices.ContainsFunc(result.Restored, cannotUndo)
-	b.Text = restoredText(all, result, o.To)
-	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
-	return page{Name: "restored", Title: "Restored", Body: b}, nil
-}
-
-// changedFiles reports whether a restore has written or moved anything.
-func changedFiles(result *app.RestoreResult) bool {
-	return slices.ContainsFunc(result.Restored, func(got history.Restored) bool {
-		return !got.Unchanged() && !got.Time.IsZero()
-	})
-}
-
-// restoredText sums up the restore of the picked items in one sentence. The folder to is empty if they were restored in
-// place.
-func restoredText(picked []version, result *app.RestoreResult, to string) string {
-	failed := len(picked) - len(result.Restored)
-	for _, got := range result.Restored {
-		failed += len(got.Failed)
-	}
-
-	what := picked[0].Name() + " is"
-	when := human.When(picked[0].Time, time.Now())
-	many := len(picked) > 1
-	switch {
-	case failed > 0:
-		return human.Count(failed, "file") + " could not be restored"
-	case !result.OK && many:
-		return human.Count(len(picked), "item") + " are restored, but files may be missing or old"
-	case result.Restored[0].Time.IsZero(): // a system folder of another machine
-		return what + " not restored"
-	case !result.OK:
-		return fmt.Sprintf("%s as it was %s, but files may be missing or old", what, when)
-	case many && to != "":
-		return fmt.Sprintf("%s are in %s", human.Count(len(picked), "item"), home(config.FolderName(to)))
-	case many:
-		return human.Count(len(picked), "item") + " are back"
-	case !changedFiles(result):
-		return fmt.Sprintf("%s already as it was %s", what, when)
-	case to != "":
-		return fmt.Sprintf("%s in %s, as of %s", what, home(config.FolderName(to)), when)
-	}
-	return fmt.Sprintf("%s back, as of %s", what, when)
-}
-
-// undo reverses the last restore, and lists the files that it could not change back, if any.
-func (w *Web) undo(rw http.ResponseWriter, r *http.Request) error {
-	a, _ := w.newApp()
-	result, err := a.UndoRestore(w.config.Machine(), false)
-	switch {
-	case errors.Is(err, history.ErrNoRestore):
-		return &pageError{
-			status: http.StatusConflict,
-			Text:   human.Sentence(err.Error()),
-			Hint:   advice.Say("Only the last restore can be undone, and only once."),
-		}
-	case result == nil:
-		return err
-	case result.OK:
-		w.config.Note(daemon.Event{Kind: daemon.Restored, Result: "The last restore was undone"})
-		w.redirect(rw, r, "/restore?done=undone")
-		return nil
-	}
-
-	b := restoredView{Text: "Only part of the last restore was undone", Gaps: result.Gaps}
-	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: b.Text})
-	w.render(rw, r, http.StatusOK, page{Name: "restored", Title: "Undone", Body: b})
-	return nil
-}
 
 // download sends the selected items from the backups. A single file is sent unchanged, while a folder or several
 // items are sent as a zip archive.

@@ -1,0 +1,169 @@
+package web
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"coffer/backup/snapshot"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/machine/history"
+)
+
+const maxPreview = 16 << 10 // bytes of a text
+
+// fileView is the template data for a file's version list and preview.
+type fileView struct {
+	item // the chosen version
+	navigation
+	Chosen         int // its index in Versions
+	Versions       []history.Version
+	Times          []string         // when each version was backed up
+	Modified       []string         // when each version was last changed
+	Older, Newer   *history.Version // than the chosen one
+	Local          int              // index of the version that is on this machine, or -1
+	Previous, Next *item            // in the folder
+	Number, Of     int              // position in the folder
+	Away           *pageError
+	Unread         error // why Versions may lack those at one target
+	Media          bool  // the file is a photo or a video
+	PDF            bool  // the browser's viewer may show the file
+	Text           string
+	Extracted      bool // Text comes from a document and lacks its layout
+}
+
+// file shows the versions of a file. Unless the request specifies a time, it previews the newest version that differs
+// from the local file, since that is the one the user is likely to want back.
+func (w *Web) file(r *http.Request) (page, error) {
+	p, h, err := w.history(r.Context(), r.Form)
+	if err != nil {
+		return page{}, err
+	}
+	all, err := h.Versions(r.Context(), p.absolute())
+	if len(all) == 0 {
+		return page{}, err
+	}
+
+	b := &fileView{Versions: all, Local: localVersion(p.absolute(), all), Unread: err}
+	var times, modified []time.Time
+	for _, v := range all {
+		times = append(times, v.Time)
+		modified = append(modified, v.Modified())
+	}
+	b.Times = human.Moments(times, time.Now())
+	b.Modified = human.Moments(modified, time.Now())
+
+	// The versions are sorted with the newest first. Choose the newest version that is not after the requested time. If
+	// there is no such version, choose the newest of all. Without a time, skip the newest if this machine has it.
+	until, err := time.Parse(time.RFC3339Nano, r.FormValue("version"))
+	if err != nil {
+		until = p.At
+	}
+	chosen := max(0, slices.IndexFunc(times, func(t time.Time) bool { return !t.After(until) }))
+	if until.IsZero() && b.Local == 0 && len(all) > 1 {
+		chosen = 1
+	}
+
+	v := all[chosen]
+	if chosen > 0 {
+		b.Newer = &all[chosen-1]
+	}
+	if chosen+1 < len(all) {
+		b.Older = &all[chosen+1]
+	}
+
+	b.item = item{backupPath: p, Entry: v.Entry, Saved: v.Time}
+	b.Chosen = chosen
+	b.Away = offlineError(v.In)
+	b.navigation = navigate(r.Context(), h, p.Up())
+	b.Crumbs = crumbs(h, p)
+	b.findNeighbours(r.Context(), h, &w.folders)
+	view := page{Name: "file", Title: p.Name(), Live: b.Away != nil, Body: b}
+	if b.Away != nil || v.Entry.Type != "file" {
+		return view, nil
+	}
+	return view, b.addPreview(r.Context(), version{backupPath: p, Version: v})
+}
+
+// addPreview chooses how to preview the file version v: as a photo or video, as a PDF, or as text. For text files and
+// office documents, it reads the beginning into b.Text.
+func (b *fileView) addPreview(ctx context.Context, v version) error {
+	f, kind, err := v.open(ctx)
+	if err != nil {
+		return err
+	}
+
+	b.Media = f.Size() > 0 && (showable(kind) || b.Kind() != "file")
+	switch kind {
+	case "application/pdf":
+		b.PDF = f.Size() <= maxDocument
+		return nil
+	case "application/zip":
+		b.Extracted = true
+		b.Text, err = documentText(v.Path, f)
+		return err
+	}
+
+	head, err := io.ReadAll(io.LimitReader(f, maxPreview))
+	b.Text = plainText(head)
+	if b.Text != "" && f.Size() > maxPreview {
+		b.Text += "\n…"
+	}
+	return err
+}
+
+// localVersion returns the index of the backed-up version that matches the local file in size and modification time.
+// It returns -1 if none matches or the file is on a network share.
+func localVersion(file string, all []history.Version) int {
+	if config.OnShare(file) { // it may hang
+		return -1
+	}
+	info, err := os.Lstat(file)
+	return slices.IndexFunc(all, func(v history.Version) bool {
+		return err == nil && v.Describes(file, info)
+	})
+}
+
+// findNeighbours sets the file's position within its folder and the previous and next files, for the navigation
+// links. It leaves them unset if the folder cannot be read.
+func (b *fileView) findNeighbours(ctx context.Context, h *history.History, cache *snapshot.FolderCache) {
+	folder, err := h.Folder(ctx, b.Up().absolute(), b.At, history.FolderOptions{Cache: cache})
+	if err != nil {
+		return
+	}
+
+	// The neighbours are in the same group of the view, such as the photos. Number counts from 1.
+	all := slices.DeleteFunc(b.Up().itemsOf(folder), func(i item) bool { return i.group() != b.group() })
+	b.Number = 1 + slices.IndexFunc(all, func(i item) bool { return i.Path == b.Path })
+	if b.Number == 0 {
+		return
+	}
+
+	this := all[b.Number-1]
+	b.Absent, b.Deleted, b.LeftOut = this.Absent, this.Deleted, this.LeftOut
+	b.Of = len(all)
+	if b.Number > 1 {
+		b.Previous = &all[b.Number-2]
+	}
+	if b.Number < b.Of {
+		b.Next = &all[b.Number]
+	}
+}
+
+// plainText returns the beginning of a file as text, or "" if the file contains something else.
+func plainText(b []byte) string {
+	text := string(b)
+	for n := 1; n < utf8.UTFMax && !utf8.ValidString(text); n++ { // the end may be a part of a character
+		text = text[:len(text)-1]
+	}
+	if !utf8.ValidString(text) || strings.Contains(text, "\x00") {
+		return ""
+	}
+	return human.Printable(strings.ReplaceAll(text, "\r", ""))
+}

@@ -1,0 +1,452 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"slices"
+	"sync"
+	"time"
+
+	"coffer/app"
+	"coffer/backup/report"
+	"coffer/daemon"
+	"coffer/internal/advice"
+	"coffer/internal/ask"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/machine"
+	"coffer/machine/history"
+)
+
+// restoreRun is the state of a restore. It either puts back the items that the user has picked, or restores a folder in
+// one of the modes of the preview. A value is never changed once it is shared.
+type restoreRun struct {
+	ID    string
+	Path  backupPath // the folder, or the first item
+	Time  time.Time  // of its snapshot
+	Items int
+
+	Mode   string // modeMissing, modeExact, or "" for picked items
+	Backup string // only with a mode: the ID of the snapshot
+	To     string // only without a mode: the folder for the items, if they are not restored in place
+
+	Running  bool
+	Begun    int             // items
+	Progress report.Progress // of the item that was begun last
+
+	Result   history.Restored // the sum of all items
+	Failed   int              // files and items that were not restored
+	Warnings []ask.Message    // other than those in Result.Gaps and Result.Notes
+	Failure  *pageError       // why it did not start or finish
+	undoID   string           // from [history.LastRestore]; "" if the run has changed nothing
+
+	Undone bool
+	Stayed []report.Gap // files that the undo did not change back
+}
+
+// undoable reports whether run can still be undone, which requires that it changed files and is the machine's most
+// recent restore. run may be nil.
+func (run *restoreRun) undoable(m *machine.Machine) bool {
+	return run != nil && run.undoID != "" && run.undoID == history.LastRestore(m)
+}
+
+// Summary describes the run in one sentence without a full stop.
+func (run *restoreRun) Summary() string {
+	name := run.Path.Name()
+	when := human.When(run.Time, time.Now())
+	switch {
+	case run.Running && run.Mode == modeExact:
+		return fmt.Sprintf("Taking %s back to %s", name, when)
+	case run.Running && run.Mode == modeMissing:
+		return "Putting back the missing files of " + name
+	case run.Running && run.Items > 1:
+		return "Putting back " + human.Count(run.Items, "item")
+	case run.Running:
+		return "Putting back " + name
+
+	case run.Undone && len(run.Stayed) > 0:
+		return "Undone, except for " + human.Count(len(run.Stayed), "file")
+	case run.Undone:
+		return "Undone: your files are as they were before"
+	case run.Failure != nil && run.undoID == "" && run.Result.NoUndo == "":
+		return "Nothing was changed"
+	case run.Failure != nil:
+		return "Stopped before all files were back"
+	case run.Failed > 0:
+		return human.Count(run.Failed, "file") + " could not be restored"
+
+	case run.Mode == "":
+		return run.pickedSummary(name, when)
+	case run.Mode == modeExact && len(run.Result.Gaps) > 0:
+		return fmt.Sprintf("%s is as it was %s, but check the warnings below", name, when)
+	case run.Mode == modeExact:
+		return fmt.Sprintf("%s is back as it was %s", name, when)
+	}
+
+	switch written := run.Result.Before.Missing.Count; written {
+	case 0:
+		return "No file was put back"
+	case 1:
+		return "1 deleted file is back in " + name
+	default:
+		return fmt.Sprintf("%s are back in %s", human.Count(written, "deleted file"), name)
+	}
+}
+
+// pickedSummary sums up a finished restore of picked items, the first of which has the given name and time.
+func (run *restoreRun) pickedSummary(name, when string) string {
+	many := human.Count(run.Items, "item")
+	incomplete := len(run.Result.Gaps) > 0
+	switch {
+	case run.Items > 1 && incomplete:
+		return many + " are restored, but files may be missing or old"
+	case run.Items > 1 && run.To != "":
+		return fmt.Sprintf("%s are in %s", many, home(run.To))
+	case run.Items > 1:
+		return many + " are back"
+	case run.Result.Time.IsZero(): // a system folder of another machine
+		return name + " is not restored"
+	case incomplete:
+		return fmt.Sprintf("%s is as it was %s, but files may be missing or old", name, when)
+	case run.Result.Unchanged():
+		return fmt.Sprintf("%s is already as it was %s", name, when)
+	case run.To != "":
+		return fmt.Sprintf("%s is in %s, as of %s", name, home(run.To), when)
+	}
+	return fmt.Sprintf("%s is back, as of %s", name, when)
+}
+
+// State returns the display style of the result, as one of the [daemon.Headline] states.
+func (run *restoreRun) State() string {
+	switch {
+	case run.Running:
+		return "busy"
+	case run.Undone && len(run.Stayed) == 0:
+		return "ok"
+	case run.Undone || run.Failure != nil || len(run.Result.Gaps) > 0:
+		return "problem"
+	}
+	return "ok"
+}
+
+// restorer runs one restore at a time in the background, because a large folder can take hours, and the user may close
+// the tab. It remembers the last run.
+type restorer struct {
+	ctx  context.Context // ends when the service stops
+	idle *idleTimer      // does not expire during a restore; may be nil
+
+	mu      sync.Mutex
+	run     *restoreRun
+	running sync.WaitGroup
+}
+
+// last returns the current state of the last run, or nil.
+func (rs *restorer) last() *restoreRun {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	return rs.run
+}
+
+// update applies edit to a copy of the latest run's state, then stores and returns the copy. The old value is left
+// unchanged because other goroutines may be reading it.
+func (rs *restorer) update(edit func(*restoreRun)) *restoreRun {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	next := *rs.run
+	edit(&next)
+	rs.run = &next
+	return rs.run
+}
+
+// start runs work in the background, and returns a channel that is closed when it has ended. It fails if another restore
+// is under way or the service is stopping.
+func (rs *restorer) start(run restoreRun, work func(context.Context)) (<-chan struct{}, error) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if rs.run != nil && rs.run.Running {
+		return nil, &pageError{http.StatusConflict, "coffer is still bringing other files back.",
+			advice.Say("Wait until it has finished.")}
+	}
+	if err := rs.ctx.Err(); err != nil {
+		return nil, err
+	}
+
+	run.ID = rand.Text()
+	run.Running = true
+	rs.run = &run
+	done := make(chan struct{})
+	rs.running.Go(func() {
+		defer close(done)
+		if rs.idle != nil {
+			rs.idle.begin()
+			defer rs.idle.end()
+		}
+		work(rs.ctx)
+	})
+	return done, nil
+}
+
+// wait blocks until the background restore, if any, has finished. The caller must cancel rs.ctx first, so that no new
+// restore can start.
+func (rs *restorer) wait() {
+	// Taking the lock lets a concurrent start finish.
+	rs.last()
+	rs.running.Wait()
+}
+
+// putBack starts to restore the picked files and folders, in place or into the folder in the form field "to". One undo
+// reverses all of them.
+func (w *Web) putBack(r *http.Request) error {
+	all, err := w.picked(r)
+	if err != nil {
+		return err
+	}
+
+	var o history.RestoreOptions
+	if to := trimmedField(r, "to"); to != "" {
+		dir, _ := os.UserHomeDir() // the settings need it, too
+		if o.To, err = config.Expand(dir, to); err != nil {
+			return err
+		}
+	}
+	var items []app.RestoreItem
+	for _, v := range all {
+		items = append(items, app.RestoreItem{Path: v.absolute(), At: v.At})
+	}
+	return w.restore(restoreRun{Path: all[0].backupPath, Time: all[0].Time, To: o.To}, all[0].history, items, o)
+}
+
+// startRewind starts to restore the folder in the form field "path" from the snapshot in "backup". With "anyway", the
+// modes that delete files also ignore other obstacles.
+func (w *Web) startRewind(r *http.Request) error {
+	folder, _, err := w.rewindFolder(r)
+	if err != nil {
+		return err
+	}
+
+	mode := r.FormValue("mode")
+	o := history.RestoreOptions{
+		Missing:  mode == modeMissing,
+		Exact:    slices.Contains([]string{modeExact, modeForce, modeRoom, modeDiscard}, mode),
+		Force:    mode == modeForce,
+		MakeRoom: mode == modeRoom,
+		Discard:  mode == modeDiscard,
+	}
+	o.Force = o.Force || ((o.MakeRoom || o.Discard) && r.FormValue("anyway") != "")
+	if !o.Missing && !o.Exact {
+		return &pageError{http.StatusBadRequest, "The request is missing a mode.", nil}
+	}
+
+	all, err := w.config.History(r.Context(), "")
+	if err != nil {
+		return err
+	}
+	b, err := all.ByID(r.FormValue("backup"))
+	if err != nil {
+		return errExpired
+	}
+	h, err := openAt(r.Context(), w.config.Machine(), b)
+	if err != nil {
+		return err
+	}
+
+	run := restoreRun{Path: folder, Time: b.Time, Mode: modeExact, Backup: b.ID}
+	if o.Missing {
+		run.Mode = modeMissing
+	}
+	return w.restore(run, h, []app.RestoreItem{{Path: folder.absolute()}}, o)
+}
+
+// restore starts a run. It waits a moment, so that a quick one goes straight to its result.
+func (w *Web) restore(run restoreRun, h *history.History, items []app.RestoreItem, o history.RestoreOptions) error {
+	run.Items = len(items)
+	done, err := w.restorer.start(run, func(ctx context.Context) { w.runRestore(ctx, h, items, o) })
+	if err != nil {
+		return err
+	}
+
+	select {
+	case <-done:
+	case <-time.After(time.Second):
+	}
+	return nil
+}
+
+func (w *Web) runRestore(ctx context.Context, h *history.History, items []app.RestoreItem, o history.RestoreOptions) {
+	m := h.Machine
+	earlier := history.LastRestore(m)
+
+	a, t := w.newApp()
+	a.NewMeter = func(string) app.Meter {
+		w.restorer.update(func(run *restoreRun) {
+			run.Begun++
+			run.Progress = report.Progress{}
+		})
+		return restoreMeter{w.restorer}
+	}
+	all, err := a.RestoreItems(ctx, h, items, o)
+	err = failure(err)
+
+	var result history.Restored
+	failed := 0
+	if all != nil {
+		result = sumOf(all.Restored)
+		failed = len(result.Failed) + len(items) - len(all.Restored)
+	}
+	if all != nil && len(items) > 1 {
+		// The other items were still restored, so each failure is only one of the gaps.
+		result.Gaps, err = all.Gaps, nil
+	}
+
+	// A run that continues an interrupted one adds to its record, so the ID stays the same.
+	latest := history.LastRestore(m)
+	changed := result.Files > result.Same || result.KeptIn != ""
+	resumed := changed && result.NoUndo == ""
+
+	final := *w.restorer.last()
+	final.Running = false
+	final.Result = result
+	final.Failed = failed
+	final.Warnings = t.warnings(slices.Concat(result.Gaps, result.Notes)...)
+	if latest != earlier || resumed {
+		final.undoID = latest
+	}
+	if blocked, ok := errors.AsType[*history.BlockedError](err); ok {
+		final.Failure = explainBlocked(blocked)
+	} else if err != nil {
+		final.Failure = explain(err)
+	}
+
+	// The activity has the result by the time that the page shows it.
+	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: final.Summary()})
+	w.restorer.update(func(run *restoreRun) { *run = final })
+}
+
+// sumOf combines what the result page shows of several restores, of which there must be at least one.
+func sumOf(all []history.Restored) history.Restored {
+	sum := all[0]
+	for _, r := range all[1:] {
+		sum.Files += r.Files
+		sum.Same += r.Same
+		sum.KeptIn = cmp.Or(sum.KeptIn, r.KeptIn)
+		sum.NoUndo = cmp.Or(sum.NoUndo, r.NoUndo)
+		sum.Failed = append(sum.Failed, r.Failed...)
+		sum.Notes = append(sum.Notes, r.Notes...)
+		for _, owner := range r.NewOwners {
+			if !slices.Contains(sum.NewOwners, owner) {
+				sum.NewOwners = append(sum.NewOwners, owner)
+			}
+		}
+	}
+	sum.Notes = report.Distinct(sum.Notes)
+	return sum
+}
+
+// restoreMeter passes the progress of a restore on to its page.
+type restoreMeter struct{ *restorer }
+
+func (m restoreMeter) Update(p report.Progress) { m.update(func(run *restoreRun) { run.Progress = p }) }
+func (restoreMeter) Stop()                      {}
+
+// explainBlocked returns the error to show when a rewind is blocked by something that has appeared since the preview,
+// such as a program with an open file.
+func explainBlocked(blocked *history.BlockedError) *pageError {
+	if len(blocked.Shortages) > 0 {
+		return &pageError{http.StatusConflict, blocked.Shortages[0].String(), nil}
+	}
+	first := blocked.InUse[0]
+	return &pageError{http.StatusConflict, fmt.Sprintf("%s has %s open.", first.Program, first.File),
+		advice.Say("Close it first.")}
+}
+
+// resultView is the progress or the result of a run.
+type resultView struct {
+	*restoreRun
+	Undoable bool
+}
+
+// Status describes the progress of a running restore.
+func (v resultView) Status() string {
+	switch p := v.Progress; {
+	case v.Items > 1:
+		return fmt.Sprintf("Item %s of %s", number(max(v.Begun, 1)), number(v.Items))
+	case p.AllFiles == 0:
+		return "Comparing your files with the backup"
+	case !p.Counted:
+		return fmt.Sprintf("%s so far · %s", human.Count(p.Files, "file"), human.Size(p.Bytes))
+	default:
+		return fmt.Sprintf("%s of %s · %s", number(int(p.Files)), human.Count(p.AllFiles, "file"), human.Of(p.Bytes, p.AllBytes))
+	}
+}
+
+// Done returns the finished part of a running restore from 0 to 1, or 0 if that is unknown. Files and bytes count half
+// each, so that it moves during one large file as well as during many empty ones.
+func (v resultView) Done() float64 {
+	part := 0.0
+	if p := v.Progress; p.Counted {
+		part = (float64(p.Files)/float64(max(p.AllFiles, 1)) + float64(p.Bytes)/float64(max(p.AllBytes, 1))) / 2
+	}
+	return (float64(max(v.Begun-1, 0)) + min(part, 1)) / float64(v.Items)
+}
+
+// Written returns the number of files that the run has written.
+func (v resultView) Written() int { return int(v.Result.Files - v.Result.Same) }
+
+// Return returns the URL of the place where the user has come from.
+func (v resultView) Return() string {
+	if v.Mode != "" {
+		return v.Path.Link("/files")
+	}
+	return v.Path.Then(time.Time{}).Show()
+}
+
+// Again returns the URL of the preview from which the run was started, or "" if there was none.
+func (v resultView) Again() string {
+	if v.Mode == "" {
+		return ""
+	}
+	return previewLink(v.Path.Path, v.Backup, v.Mode)
+}
+
+// result shows the progress or result of the latest restore. The page refreshes until the restore has finished.
+func (w *Web) result(rw http.ResponseWriter, r *http.Request) error {
+	run := w.restorer.last()
+	if run == nil {
+		w.redirect(rw, r, "/files")
+		return nil
+	}
+
+	v := resultView{restoreRun: run, Undoable: run.undoable(w.config.Machine())}
+	w.render(rw, r, http.StatusOK, page{Name: "result", Title: run.Summary(), Live: run.Running, Body: v})
+	return nil
+}
+
+// undo reverses the restore whose ID is in the form field "run". It refuses if anything else has been restored
+// since.
+func (w *Web) undo(r *http.Request) error {
+	m := w.config.Machine()
+	run := w.restorer.last()
+	if !run.undoable(m) || run.ID != r.FormValue("run") {
+		return &pageError{http.StatusConflict, "This can no longer be undone.",
+			advice.Say("Only the last restore can be undone, and only once.")}
+	}
+
+	a, _ := w.newApp()
+	result, err := a.UndoRestore(m, false)
+	if result == nil {
+		return err
+	}
+	run = w.restorer.update(func(last *restoreRun) {
+		if last.ID == run.ID {
+			last.Undone = true
+			last.Stayed = result.Gaps
+		}
+	})
+	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: run.Summary()})
+	return nil
+}
