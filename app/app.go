@@ -41,6 +41,7 @@ type App struct {
 
 	holds       *machine.Holds    // the disks that a flow has used; nil in a command
 	visiting    bool              // the machine is not set up, and neither it nor a target may change
+	leaving     bool              // the overview follows, unless a next step makes the user stop at a last screen
 	rewind      time.Time         // if not zero, versioned buckets are read as they were then
 	vaults      getkey.Vaults     // outlasts Back to the welcome screen, so that the same password costs only one try
 	planned     *config.User      // the settings that a running setup will write

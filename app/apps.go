@@ -36,7 +36,7 @@ func (a *App) offerDumps(ctx context.Context, f *SetupOptions, settings *config.
 
 	for _, s := range apps.Undumped(ctx, &searched) {
 		if !f.Yes && a.Interactive {
-			wanted, err := a.yes(ctx, fmt.Sprintf("Save a dump of your %s server each night?\n"+
+			wanted, err := a.yes(ctx, "Save a dump each night", "Copy only its files", fmt.Sprintf("Save a dump of your %s server each night?\n"+
 				"It runs in %s. Copies of its files may not work.", s.Name, config.FolderName(s.Dir)))
 			if err != nil {
 				return err

@@ -124,6 +124,9 @@ func listBackupDisks(ctx context.Context) (all []ask.Choice) {
 	for _, t := range slices.CompactFunc(slices.Clone(found), setup.SameStorage) {
 		add(foundPrefix+t.Disk, t.Name, "It has backups.")
 	}
+	if len(all) == 1 {
+		all[0].Suggested = true
+	}
 	for _, c := range closed {
 		add(closedPrefix+c.Folder, c.Label, fmt.Sprintf("Its folder %q belongs to another user.", filepath.Base(c.Folder)))
 	}

@@ -67,7 +67,7 @@ func (a *App) GiveUpDisk(ctx context.Context, m *machine.Machine, path string, y
 	case !yes && !a.Interactive:
 		return nil, Usagef("missing --yes")
 	case !yes:
-		sure, err := a.sure(ctx, fmt.Sprintf("Give up the disk at %s?\n"+
+		sure, err := a.sure(ctx, "Give up the disk", "Keep waiting for it", fmt.Sprintf("Give up the disk at %s?\n"+
 			"Its files then count as deleted, so they can be restored only until the existing backups expire.", name))
 		if err != nil || !sure {
 			return new(Dismissed), err

@@ -17,7 +17,7 @@ func Offers(configFile string) []ask.Offer {
 	return []ask.Offer{
 		{
 			Actions: []action.Action{action.AddTarget},
-			Button:  "Add a target",
+			Button:  "Add a disk or place",
 			Flow:    Flow(configFile, (*App).targetAddFlow),
 		},
 		{
@@ -27,7 +27,7 @@ func Offers(configFile string) []ask.Offer {
 		},
 		{
 			Actions: []action.Action{action.RemoveTarget},
-			Button:  "Remove the target",
+			Button:  "Stop using it",
 			ForArg:  func(name string) ask.Flow { return targetRemoveFlow(configFile, name) },
 		},
 		{
@@ -47,15 +47,21 @@ func Offers(configFile string) []ask.Offer {
 		},
 		{
 			Actions: []action.Action{action.SetPassword, action.TryPassword, action.PrintCard, action.ReplaceCard},
-			Button:  "Password and card",
+			Button:  "Set or check a password",
 			Flow:    Flow(configFile, (*App).passwordFlow),
 			Secret:  cardOrPassword,
 		},
 		{
 			Actions: []action.Action{action.JoinVault},
-			Button:  "Enter an invitation or pairing code",
+			Button:  "Enter an invitation",
 			Flow:    Flow(configFile, (*App).joinFlow),
 			Secret:  cardOrPassword,
+		},
+		{
+			Actions: []action.Action{action.InviteFriend},
+			Button:  "Invite someone",
+			Flow:    Flow(configFile, (*App).inviteFlow),
+			Secret:  "An invitation",
 		},
 		{
 			Actions: []action.Action{action.MakeHeirSheets, action.TryHeirSheet, action.PrintHeirSheet,

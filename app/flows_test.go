@@ -16,6 +16,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/keyring"
 	"coffer/machine"
+	"coffer/machine/sheet"
 	"coffer/service"
 	"coffer/test/need"
 	"coffer/test/testfiles"
@@ -136,10 +137,15 @@ func TestInvitationLeadsToRecoveryWithPassword(t *testing.T) {
 	const password = "correct-horse-and-a-stapler"
 	vault := testvault.New(t, 3)
 	c, place, _ := setUp(t)
-	c.run(nil, new(notepad).with(map[string]answer{
-		"Enter your invitation or pairing code": enters(vault.Invite()),
-		"Choose a password":                     enters(password, password),
-	}), (*App).joinFlow)
+
+	// The disk holds the card, so there is nothing to print.
+	c.run(nil, map[string]answer{
+		"Enter your invitation": enters(vault.Invite()),
+		"Choose a password":     enters(password, password),
+	}, (*App).joinFlow)
+	if found := sheet.Problems(c.open()); len(found) > 0 {
+		t.Errorf("the status says %v", found)
+	}
 
 	tries := func(typed string) map[string]answer {
 		return map[string]answer{"Your password": picks("Check that I remember"), "Do you remember": enters(typed)}

@@ -321,11 +321,11 @@ func (a *App) confirmForget(
 	if err != nil {
 		return nil, err
 	}
-	lines := append(describeLoss(t.Name, loss), namesOf(snapshots)...)
+	d := deletion{title: title, losses: []targetLoss{{t.Name, loss}}, notes: namesOf(snapshots)}
 	if len(t.Machine.Alerts()) > 0 {
-		lines = append(lines, "A ransomware alert is open, so these backups may have the only intact copies of your files.")
+		d.notes = append(d.notes, "A ransomware alert is open, so these backups may have the only intact copies of your files.")
 	}
-	return &loss, a.confirmDeletion(ctx, f.Yes || f.DryRun, title, lines)
+	return &loss, a.confirmDeletion(ctx, f.Yes || f.DryRun, d)
 }
 
 // forgetOldKey deletes the snapshots on t that are encrypted with an old key and have been superseded by snapshots

@@ -82,7 +82,7 @@ func (a *App) joinFlow(ctx context.Context) error {
 	if _, err := a.JoinVault(ctx, m, new(PasswordOptions)); err != nil {
 		return err
 	}
-	a.tell(ask.Success, "Your invitation or pairing code is accepted.", nil)
+	a.tell(ask.Success, "Your invitation is accepted.", nil)
 	return nil
 }
 
@@ -119,10 +119,11 @@ func (a *App) JoinVault(ctx context.Context, m *machine.Machine, f *PasswordOpti
 // questions afterwards, because an invitation works only once.
 func (a *App) askInvitation(ctx context.Context, v *client.Client, newVault bool) (j *client.Joined, err error) {
 	q := ask.Question{
-		Title: "Enter your invitation or pairing code",
-		Text: "It has an address and a code. " +
-			"The servers limit wrong guesses to keep your password safe.",
-		Fields: []ask.Field{{Label: "Invitation or pairing code", Kind: ask.Code, Check: required}},
+		Title: "Enter your invitation",
+		Text: "A password needs a coffer server, which stops anyone from guessing it. " +
+			"Ask someone who has one to invite you. If the server is yours, enter the address and code that it showed you.",
+		Fields: []ask.Field{{Label: "Invitation or code", Kind: ask.Code, Check: required}},
+		Button: "Use the invitation",
 	}
 	q.Check = func(answer ask.Answer) (err error) {
 		a.working("Contacting the server")
@@ -163,7 +164,7 @@ func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, 
 
 	if codeErr == nil && v.Joined() {
 		err := errors.New("this is a code without an address")
-		return nil, errhint.Do(err, "Type the whole invitation or pairing code. For a friend's confirmation code",
+		return nil, errhint.Do(err, "Type the address, too. For a friend's confirmation code",
 			action.ConfirmFriend)
 	}
 	line, err := client.ParseCard(text)
@@ -176,7 +177,7 @@ func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, 
 	case is[*net.OpError](err):
 		return nil, errhint.With(err, "Is the server on? If it is in another home, "+
 			"that router must forward TCP port "+linePort(line)+" to it.\n"+
-			"Then type the same invitation or pairing code again.")
+			"Then type the same address and code again.")
 	case err != nil:
 		return nil, err
 	case j.Replaced:
@@ -189,8 +190,8 @@ func (a *App) useInvitation(ctx context.Context, v *client.Client, text string, 
 		a.Done("%s", checkup.Protection(j.Report))
 	default:
 		a.Done("Hello %s. %s", j.Name, checkup.Protection(j.Report))
-		if j.Server == "" {
-			a.next(advice.Do("Do you have a server, too? Type its pairing code later", action.JoinVault))
+		if j.Server == "" && !a.leaving {
+			a.next(advice.Do("Do you have a server, too? Enter its code later", action.JoinVault))
 		}
 	}
 
@@ -228,8 +229,7 @@ type Invitation struct {
 // Invite creates and displays an invitation for the named person, with warnings about its effects. It may ask for the
 // public address of the user's server.
 func (a *App) Invite(ctx context.Context, m *machine.Machine, name string) (*Invitation, error) {
-	v := m.VaultClient()
-	i, err := v.Invite(ctx, name, func() (string, error) {
+	i, err := a.invite(ctx, m, name, func() (string, error) {
 		if !a.Interactive {
 			return "", nil
 		}
@@ -238,6 +238,79 @@ func (a *App) Invite(ctx context.Context, m *machine.Machine, name string) (*Inv
 		a.note("You can change the next answer later: %s", action.SetAddress)
 		return a.askField(ctx, "", ask.Field{Label: "How do friends reach your server? A name, or your router's public address"})
 	})
+	if err != nil {
+		return nil, err
+	}
+
+	a.say("Each server needs its own home and owner. " +
+		"Whoever has a card and most of the servers can try passwords without a limit.")
+	a.say("Send %s this invitation, to a number or address that you know. It works once, until %s:\n    %s",
+		i.Name, i.Expires.Format("2 January"), i.Access)
+	return &Invitation{i.Name, i.Access.String(), i.Expires.UTC()}, nil
+}
+
+// inviteFlow is the web UI's equivalent of "coffer friends invite". It shows the invitation as a secret.
+func (a *App) inviteFlow(ctx context.Context) error {
+	m, err := a.Open()
+	if err != nil {
+		return err
+	}
+	a.working("Contacting your server")
+	state, err := CheckVault(ctx, m)
+	if errors.Is(err, client.ErrNoVault) || (err == nil && !state.IsMember) {
+		return errhint.With(errors.New("only someone with a coffer server can invite people"),
+			"Ask the person who has one, for example whoever invited you.")
+	}
+	if err != nil {
+		return err
+	}
+
+	var i *client.Invitation
+	err = ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
+		name, err := a.question(ctx, ask.Question{
+			Title:  "Who do you want to invite?",
+			Text:   "They can then protect their own backups with a password. Your server never sees their files or their password.",
+			Fields: []ask.Field{{Label: "First name", Example: "Ben", Check: required}},
+			Button: "Make the invitation",
+		})
+		if err != nil {
+			return err
+		}
+		i, err = a.invite(ctx, m, name.First(), func() (string, error) {
+			address, err := a.question(ctx, ask.Question{
+				Title: fmt.Sprintf("How does %s reach your server?", name.First()),
+				Text: "Leave this empty if you live in the same home. Otherwise, enter the server's name in a private network " +
+					"such as Tailscale, or the public address of a router that forwards port " + protocol.DefaultPort + " to it.",
+				Fields: []ask.Field{{Label: "Address, or blank for the same home"}},
+				Button: "Make the invitation",
+			})
+			return address.First(), err
+		})
+		return err
+	}})
+	if err != nil {
+		return err
+	}
+
+	_, err = a.question(ctx, ask.Question{
+		Title: fmt.Sprintf("Send %s this invitation", i.Name),
+		Text: fmt.Sprintf("Use a number or address that you know. %s enters it under \"Add a password\". It works once, until %s.",
+			i.Name, i.Expires.Format("2 January")),
+		Secret: []ask.Line{{Label: "Invitation", Text: i.Access.String()}},
+		Button: "I have sent it",
+	})
+	if err != nil {
+		return err
+	}
+	a.Done("%s is invited.", i.Name)
+	return nil
+}
+
+// invite creates an invitation, and warns about its effects. askAddress is for [client.Client.Invite].
+func (a *App) invite(
+	ctx context.Context, m *machine.Machine, name string, askAddress func() (string, error),
+) (*client.Invitation, error) {
+	i, err := m.VaultClient().Invite(ctx, name, askAddress)
 	if err != nil {
 		return nil, err
 	}
@@ -255,12 +328,7 @@ func (a *App) Invite(ctx context.Context, m *machine.Machine, name string) (*Inv
 	if i.Left < 10 {
 		a.warn("You can make %s after this one. Used and expired ones count, too.", human.Count(i.Left, "invitation"))
 	}
-
-	a.say("Each server needs its own home and owner. " +
-		"Whoever has a card and most of the servers can try passwords without a limit.")
-	a.say("Send %s this invitation, to a number or address that you know. It works once, until %s:\n    %s",
-		i.Name, i.Expires.Format("2 January"), i.Access)
-	return &Invitation{i.Name, i.Access.String(), i.Expires.UTC()}, nil
+	return i, nil
 }
 
 // ConfirmFriend asks for an invited person's confirmation code and votes to admit that person to the vault. It then
@@ -393,7 +461,7 @@ func (a *App) confirmStranding(ctx context.Context, v *client.Client, name strin
 	if !a.Interactive {
 		return errhint.With(errors.New(risk), "To confirm this, repeat the command in a terminal.")
 	}
-	sure, err := a.sure(ctx, "Vote for the removal anyway?\nThe servers say that "+risk+".")
+	sure, err := a.sure(ctx, "Vote for the removal", "Keep the friend", "Vote for the removal anyway?\nThe servers say that "+risk+".")
 	if err == nil && !sure {
 		return errors.New("nothing was changed")
 	}

@@ -28,38 +28,23 @@ func (a *App) askField(ctx context.Context, title string, field ask.Field) (stri
 	return answer.First(), err
 }
 
-// The answers to a yes-or-no question.
-var (
-	choiceYes = ask.Choice{Value: "yes", Name: "Yes"}
-	choiceNo  = ask.Choice{Value: "no", Name: "No"}
-)
-
-// yes asks a yes-or-no question. The first line of question is the title, and further lines are the text.
-func (a *App) yes(ctx context.Context, question string) (bool, error) {
-	return a.yesOrNo(ctx, question, choiceYes, choiceNo)
-}
-
-// sure asks a yes-or-no question like [App.yes], but lists No first because the step is risky.
-func (a *App) sure(ctx context.Context, question string) (bool, error) {
-	return a.yesOrNo(ctx, question, choiceNo, choiceYes)
-}
-
-func (a *App) yesOrNo(ctx context.Context, question string, choices ...ask.Choice) (bool, error) {
+// yes asks whether to take a step, and suggests taking it. The first line of question is the title, and further lines
+// are the text. accept and decline are the labels of an [ask.Decision].
+func (a *App) yes(ctx context.Context, accept, decline, question string) (bool, error) {
 	title, text, _ := strings.Cut(question, "\n")
-	q := ask.Question{Title: title, Text: text, Choices: ask.Among(choices...), Shortcut: typedYesOrNo}
-	answer, err := a.question(ctx, q)
-	return answer.First() == choiceYes.Value, err
+	return ask.Decide(ctx, a.Frontend, ask.Decision{Title: title, Text: text, Accept: accept, Decline: decline})
 }
 
-// typedYesOrNo maps a typed yes or no to the corresponding choice. It is an [ask.Question.Shortcut].
-func typedYesOrNo(line string) (value string, ok bool) {
-	switch strings.ToLower(line) {
-	case "y", "yes":
-		return choiceYes.Value, true
-	case "n", "no":
-		return choiceNo.Value, true
-	}
-	return "", false
+// sure is like [App.yes], but suggests declining because the step is risky.
+func (a *App) sure(ctx context.Context, accept, decline, question string) (bool, error) {
+	title, text, _ := strings.Cut(question, "\n")
+	return ask.Decide(ctx, a.Frontend, ask.Decision{Title: title, Text: text, Accept: accept, Decline: decline, Risky: true})
+}
+
+// suggested marks c as the choice that coffer recommends.
+func suggested(c ask.Choice) ask.Choice {
+	c.Suggested = true
+	return c
 }
 
 // required validates that a field is not empty.

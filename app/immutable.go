@@ -73,7 +73,7 @@ func (a *App) offerLock(ctx context.Context, t *machine.Target, asks bool) error
 			advice.Do("To protect its backups from malware", action.LockTarget.For(t.Name, strconv.Itoa(defaultLockDays))))
 		return nil
 	}
-	yes, err := a.yes(ctx, fmt.Sprintf("Protect these backups from malware?\n"+
+	yes, err := a.yes(ctx, "Lock the backups", "Leave them unlocked", fmt.Sprintf("Protect these backups from malware?\n"+
 		"%q can lock each backup for %d days. During that time the provider refuses to delete it, even for you, and you pay for its space.",
 		t.Name, defaultLockDays))
 	if err != nil || !yes {
@@ -201,7 +201,7 @@ func (a *App) askMissingKey(ctx context.Context, f *RecoverOptions, t config.Tar
 		return nil, nil
 	}
 
-	yes, err := a.yes(ctx, fmt.Sprintf("Do you have an access key for %q?\n"+
+	yes, err := a.yes(ctx, "Enter an access key", "Continue without it", fmt.Sprintf("Do you have an access key for %q?\n"+
 		"There may be backups at %s. If that address is yours, your provider can give you a new key.", t.Name, t.URL))
 	if err != nil || !yes {
 		return nil, err

@@ -62,13 +62,13 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 	a.explainNewKey(ctx, m)
 	if asks {
 		a.say("Did someone only see your recovery sheet? " +
-			"They also need access to one of your targets.")
+			"They also need access to one of your backup disks or places.")
 		a.detail("If they have none, you can keep your key.")
 		if m.Ring.Profile().Has(keyring.MethodPassword) {
 			a.detail("But with it, they could also act as you among the friends who protect your password.")
 			a.detail("This only ends when most of them have invited your new key and entered its confirmation code.")
 		}
-		sure, err := a.sure(ctx, "Make a new key?")
+		sure, err := a.sure(ctx, "Make a new key", "Keep my key", "Make a new key?")
 		if err != nil {
 			return nil, err
 		}
@@ -103,7 +103,7 @@ func (a *App) explainNewKey(ctx context.Context, m *machine.Machine) {
 	if h, err := history.Open(ctx, m, history.From{Wait: ServiceTimeout}); err == nil {
 		_, size, _ = h.Main.Newest()
 	}
-	a.say("A new key needs a complete new backup of %s at each target.", human.Size(size))
+	a.say("A new key needs a complete new backup of %s in each place.", human.Size(size))
 
 	const usualRate = 10e6 / 8 // bytes per second
 	for _, t := range m.Targets() {
@@ -231,7 +231,7 @@ func (a *App) protectNextKey(
 	case asks:
 		a.say("Keep no file or photo of the new paper on this machine. " +
 			"It could end up in a backup with the old key.")
-		_, err = a.giveKeyPage(ctx, m.Settings, next)
+		_, err = a.giveKeyPage(ctx, m.Settings, next, "")
 	default:
 		return methods, nil
 	}

@@ -67,7 +67,7 @@ func (a *App) LoadDump(
 		for _, g := range plan.Gaps {
 			question += "\n! " + g.Text
 		}
-		if err := a.confirmLoad(ctx, question); err != nil {
+		if err := a.confirmLoad(ctx, "Load the dump", question); err != nil {
 			return err
 		}
 	}
@@ -97,7 +97,7 @@ func (a *App) identifyServer(ctx context.Context, server apps.Server, yes bool) 
 	if a.visiting && !yes {
 		question := fmt.Sprintf("Do you trust this command from the backup?\n%q\n"+
 			"coffer runs a part of it to reach the server.", server.Dump().Command)
-		if err := a.confirmLoad(ctx, question); err != nil {
+		if err := a.confirmLoad(ctx, "Run the command", question); err != nil {
 			return "", err
 		}
 	}
@@ -130,12 +130,12 @@ func (a *App) requireApproved(u *config.User, path string, yes bool) error {
 }
 
 // confirmLoad returns an error unless the user agrees.
-func (a *App) confirmLoad(ctx context.Context, question string) error {
+func (a *App) confirmLoad(ctx context.Context, accept, question string) error {
 	if !a.Interactive {
 		return errhint.With(Usagef("the dump would replace the data in the server"), "Run the command in a terminal. "+scriptAnswer)
 	}
 
-	sure, err := a.sure(ctx, question)
+	sure, err := a.sure(ctx, accept, "Change nothing", question)
 	if err == nil && !sure {
 		return errors.New("nothing was changed")
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"coffer/internal/ask"
 	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
@@ -17,9 +18,73 @@ var errDeclined = errhint.Reword(context.Canceled, "nothing was deleted")
 // whoever pastes it would never see the question.
 const scriptAnswer = "A script can answer with --yes."
 
-// confirmDeletion shows the lines that explain a deletion, and returns nil if the user agrees or has passed --yes. The
-// error is errDeclined if the user says no, and a usage error if there is nobody to ask.
-func (a *App) confirmDeletion(ctx context.Context, yes bool, title string, lines []string) error {
+// deletion explains to the user what is about to be deleted.
+type deletion struct {
+	title  string
+	losses []targetLoss
+	notes  []string
+	effect string // may be empty
+}
+
+// targetLoss is what the target with this name loses.
+type targetLoss struct {
+	target string
+	room.Loss
+}
+
+// lines returns the explanation as a terminal shows it, without the title.
+func (d deletion) lines() (lines []string) {
+	for _, l := range d.losses {
+		lines = append(lines, describeLoss(l.target, l.Loss)...)
+	}
+	lines = append(lines, d.notes...)
+	if d.effect != "" {
+		lines = append(lines, d.effect)
+	}
+	return lines
+}
+
+// parts returns the explanation as the web UI shows it.
+func (d deletion) parts() *ask.Deletion {
+	parts := &ask.Deletion{Effect: d.effect}
+	for _, l := range d.losses {
+		add := func(files room.Files, permanent bool, title, text string) {
+			if files.Count > 0 {
+				text = fmt.Sprintf(text, l.target, human.Size(files.Bytes))
+				parts.Losses = append(parts.Losses,
+					ask.Loss{Title: title, Text: text, Count: files.Count, Examples: files.Examples, Permanent: permanent})
+			}
+		}
+		add(l.Gone, true, "You lose "+human.Count(l.Gone.Count, "file")+" that this computer no longer has",
+			"%q can then no longer restore them (%s).")
+		add(l.Versions, true, "You lose "+human.Count(l.Versions.Count, "earlier version")+" of changed files",
+			"This computer has only the newest version, and %q can then no longer restore these (%s).")
+		add(l.Unchanged, false, "You lose the backup of "+human.Count(l.Unchanged.Count, "file"),
+			"They stay on this computer, but %q keeps no copy of them (%s).")
+
+		if l.Unknown {
+			parts.Losses = append(parts.Losses, ask.Loss{
+				Title:     "You may lose files that coffer cannot list",
+				Text:      fmt.Sprintf("Parts of the backups on %q cannot be read now.", l.target),
+				Permanent: true,
+			})
+		}
+		if !l.Any() {
+			parts.Notes = append(parts.Notes, describeLoss(l.target, l.Loss)...)
+		} else if l.OtherKey {
+			parts.Notes = append(parts.Notes, otherKeyNote)
+		}
+	}
+	parts.Notes = append(parts.Notes, d.notes...)
+	return parts
+}
+
+const otherKeyNote = "Backups with different keys cannot be compared, so the newer ones may have some of these files."
+
+// confirmDeletion explains a deletion, and returns nil if the user agrees or has passed --yes. The error is errDeclined
+// if the user says no, and a usage error if there is nobody to ask.
+func (a *App) confirmDeletion(ctx context.Context, yes bool, d deletion) error {
+	lines := d.lines()
 	if yes || !a.Interactive {
 		a.sayLines(lines)
 	}
@@ -31,8 +96,13 @@ func (a *App) confirmDeletion(ctx context.Context, yes bool, title string, lines
 			"Run the command in a terminal. "+scriptAnswer)
 	}
 
-	sure, err := a.sure(ctx, title+"\n"+strings.Join(lines, "\n")+
-		"\nSay no if you see files that you did not delete or change yourself.")
+	sure, err := ask.Decide(ctx, a.Frontend, ask.Decision{
+		Title:    d.title,
+		Text:     strings.Join(lines, "\n") + "\nSay no if you see files that you did not delete or change yourself.",
+		Accept:   "Delete permanently",
+		Decline:  "Keep my backups",
+		Deletion: d.parts(),
+	})
 	if err == nil && !sure {
 		return errDeclined
 	}
@@ -77,7 +147,7 @@ func describeLoss(target string, l room.Loss) []string {
 		lines = append(lines, "• any files in the parts of these backups that cannot be read now")
 	}
 	if l.OtherKey {
-		lines = append(lines, "Backups with different keys cannot be compared, so the newer ones may have some of these files.")
+		lines = append(lines, otherKeyNote)
 	}
 	return lines
 }

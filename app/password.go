@@ -60,10 +60,11 @@ func (a *App) passwordFlow(ctx context.Context) error {
 
 	return ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
 		chosen, err := a.pick(ctx, "Your password",
-			"If this computer is lost, your card and your password open your backups.",
-			ask.Choice{Value: "try", Name: "Check that I remember it"},
-			ask.Choice{Value: "change", Name: "Change the password"},
-			ask.Choice{Value: "card", Name: "Print my card again"},
+			"If this computer is lost, your password opens your backups. It works together with your card, "+
+				"a code that coffer keeps on your backup disks and that you can print.",
+			ask.Choice{Value: "try", Name: "Check that I remember it", Icon: "ok", Suggested: true},
+			ask.Choice{Value: "change", Name: "Change the password", Icon: "locked"},
+			ask.Choice{Value: "card", Name: "Print my card", Icon: "card"},
 			ask.Choice{Value: "new card", Name: "Make a new card", Detail: "The old card stops working", Rare: true})
 		switch {
 		case err != nil:
@@ -76,7 +77,7 @@ func (a *App) passwordFlow(ctx context.Context) error {
 			return a.giveCard(ctx, m, sameCard)
 		}
 
-		sure, err := a.sure(ctx, "Make a new card?\n"+
+		sure, err := a.sure(ctx, "Make a new card", "Keep my card", "Make a new card?\n"+
 			"Do this if someone else has your card. The old card stops working immediately.")
 		if err != nil {
 			return err
@@ -99,6 +100,7 @@ func (a *App) SetPassword(ctx context.Context, m *machine.Machine, f *PasswordOp
 // newPasswordFor sets a new password on a machine that is already set up, and updates its targets. A password works
 // only together with a recovery card, so it also saves the card on the backup disks and shows it to the user.
 func (a *App) newPasswordFor(ctx context.Context, m *machine.Machine, f *PasswordOptions) error {
+	isFirst := !m.Ring.Profile().Has(keyring.MethodPassword)
 	method, err := a.protectWithPassword(ctx, f, m.Settings, m.Ring.State().Own...)
 	if err != nil {
 		return err
@@ -113,6 +115,8 @@ func (a *App) newPasswordFor(ctx context.Context, m *machine.Machine, f *Passwor
 	switch stale := sheet.Check(m).Card; {
 	// showCard reports the result together with the card.
 	case !a.asksAboutCard(f), stale == sheet.NewCard:
+	case stale == "" && isFirst:
+		a.Done("Your password is ready. With it and your backup disk, you can get your files back.")
 	case stale == "":
 		a.Done("Your new password is ready. Your card stays the same.")
 	default:
@@ -164,7 +168,7 @@ func (a *App) protectWithPassword(
 	var missing *client.Unreachable
 	if errors.As(err, &missing) && missing.Enough && a.Interactive {
 		a.note("%s", human.Sentence(err.Error()))
-		yes, e := a.yes(ctx, "Continue without them?\nUntil they are back, no other server may fail.")
+		yes, e := a.yes(ctx, "Set the password now", "Try again later", "Continue without them?\nUntil they are back, no other server may fail.")
 		if e != nil || !yes {
 			return method, errors.Join(err, e)
 		}
@@ -243,7 +247,7 @@ func (a *App) showCard(ctx context.Context, f *PasswordOptions, m *machine.Machi
 	}
 
 	// The user has just begun a vault with only one server.
-	if err == nil && f.registration != nil && f.joined != nil && f.joined.IsMember && len(f.joined.Friends) == 1 {
+	if err == nil && f.registration != nil && f.joined != nil && f.joined.IsMember && len(f.joined.Friends) == 1 && !a.leaving {
 		a.next(advice.Do("With the servers of two friends, one server may fail. To invite one", action.InviteFriend))
 	}
 	return err
@@ -346,6 +350,7 @@ func (a *App) newPassword(
 			{Label: "New password", Kind: ask.Hidden, Check: check},
 			{Label: "Again", Kind: ask.Hidden},
 		},
+		Button: "Set the password",
 		Grants: "A new password was chosen",
 		Check: func(answer ask.Answer) error {
 			if answer[0] != answer[1] {
@@ -384,6 +389,7 @@ func (a *App) passwordToTry(ctx context.Context, file string) (string, error) {
 	answer, err := a.question(ctx, ask.Question{
 		Title:  "Do you remember your password?",
 		Fields: []ask.Field{{Label: "Password", Kind: ask.Hidden, Check: required}},
+		Button: "Check the password",
 	})
 	return answer.First(), err
 }

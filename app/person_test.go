@@ -68,11 +68,12 @@ func (p *person) heard() string {
 	return b.String()
 }
 
-// picks chooses the first answer whose name contains name.
+// picks chooses the first answer whose name contains name. "Yes" and "No" stand for accepting and declining.
 func picks(name string) answer {
+	value, isYesOrNo := ask.TypedYesOrNo(name)
 	return func(s ask.Screen) (ask.Answer, error) {
 		for _, c := range s.Choices() {
-			if strings.Contains(c.Name, name) {
+			if (isYesOrNo && c.Value == value) || (!isYesOrNo && strings.Contains(c.Name, name)) {
 				return ask.Answer{c.Value}, nil
 			}
 		}

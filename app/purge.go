@@ -33,7 +33,8 @@ type PurgeOptions struct {
 	Exclude bool   // also leave the path out of future backups
 	Yes     bool
 
-	forRoom bool // the user wants space, and does not mind if the content stays under other names
+	forRoom bool  // the user wants space, and does not mind if the content stays under other names
+	frees   int64 // about how many bytes the purge frees; 0 if unknown
 }
 
 // Purge removes a file or folder from all snapshots made by this machine or by the machines that it replaced, and
@@ -281,24 +282,30 @@ func countOccurrences(ctx context.Context, t *machine.Target, path string) (n in
 func (a *App) confirmPurge(ctx context.Context, holders []*machine.Target, path, where string, o *PurgeOptions) (err error) {
 	name := config.FolderName(path)
 	if a.Interactive && !o.Yes && !o.Exclude && willBeBackedUp(holders[0].Machine, path) {
-		o.Exclude, err = a.yes(ctx, fmt.Sprintf("Leave %s out of future backups, too?\n"+
-			"This applies to all targets. Otherwise, the next backup will save it again.", name))
+		o.Exclude, err = a.sure(ctx, "Leave it out from now on", "Keep backing it up", fmt.Sprintf("Leave %s out of future backups, too?\n"+
+			"This applies to all your backups. Otherwise, the next backup will save it again.", name))
 		if err != nil {
 			return err
 		}
 	}
 
-	var lines []string
+	d := deletion{
+		title:  fmt.Sprintf("Remove %s from %s?", name, where),
+		notes:  []string{"These backups then count as stored today, so a recovery after a theft must not go back further."},
+		effect: "This cannot be undone.",
+	}
+	if o.frees > 0 {
+		d.effect = fmt.Sprintf("This frees about %s. It cannot be undone.", human.Size(o.frees))
+	}
+	a.working("Working out what you would lose")
 	for _, t := range holders {
 		loss, err := room.Lost(ctx, t, room.Deletion{Path: path})
 		if err != nil {
 			return err
 		}
-		lines = append(lines, describeLoss(t.Name, loss)...)
+		d.losses = append(d.losses, targetLoss{t.Name, loss})
 	}
-	lines = append(lines, "This cannot be undone. "+
-		"These backups then count as stored today, so a recovery after a theft must not go back further.")
-	return a.confirmDeletion(ctx, o.Yes, fmt.Sprintf("Remove %s from %s?", name, where), lines)
+	return a.confirmDeletion(ctx, o.Yes, d)
 }
 
 func willBeBackedUp(m *machine.Machine, path string) bool {
@@ -395,6 +402,11 @@ func purgeFlow(configFile, path string) ask.Flow {
 		if err != nil {
 			return err
 		}
-		return a.Purge(ctx, m, path, PurgeOptions{})
+		err = a.Purge(ctx, m, path, PurgeOptions{})
+		if errors.Is(err, errDeclined) {
+			a.Done("Nothing was deleted.")
+			return nil
+		}
+		return err
 	})
 }

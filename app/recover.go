@@ -154,7 +154,7 @@ func (a *App) reviewCommands(ctx context.Context, m *machine.Machine, f *Recover
 		return nil
 	}
 
-	approved, err := a.sure(ctx, "Are all of these commands yours?\n"+
+	approved, err := a.sure(ctx, "Run these commands", "Leave them turned off", "Are all of these commands yours?\n"+
 		"They come from the settings of the stolen computer, and would run on this one.\n"+list)
 	if approved {
 		s.ApproveCommands()
@@ -321,7 +321,7 @@ func (a *App) concludeRecovery(back filesBack, gaps []report.Gap) error {
 
 	// The settings may be old, too.
 	if slices.ContainsFunc(gaps, func(g report.Gap) bool { return g.Kind == report.Offline }) {
-		a.next(advice.Do("When all targets are connected, also look for folders that are missing here", action.ShowHistory))
+		a.next(advice.Do("When all disks are connected, also look for folders that are missing here", action.ShowHistory))
 	}
 	if back.postponed {
 		a.next(advice.Do("To get files back", action.Restore))
@@ -372,7 +372,7 @@ func (a *App) putBack(ctx context.Context, m *machine.Machine, f *RecoverOptions
 	contents := fmt.Sprintf("The backup has %s (%s), last saved %s.",
 		human.Count(files, "file"), human.Size(bytes), shownTime(last))
 	if f.asks {
-		yes, err := a.yes(ctx, "Put your files back now?\n"+contents+
+		yes, err := a.yes(ctx, "Put my files back", "Do it later", "Put your files back now?\n"+contents+
 			` If a different file is in the way, coffer moves it to the folder "Replaced".`)
 		if err != nil {
 			return filesBack{}, err
@@ -433,7 +433,7 @@ func (a *App) askForEarlierTimes(
 		}
 
 		s := plan.Earlier[i]
-		earlier := ask.Choice{Value: "earlier", Name: "The one from before that", Detail: shownTime(s.Snapshot.Time)}
+		earlier := suggested(ask.Choice{Value: "earlier", Name: "The one from before that", Detail: shownTime(s.Snapshot.Time)})
 		newest := ask.Choice{Value: "newest", Name: "The newest one", Detail: shownTime(plan.Parts[0].Time)}
 		chosen, err := a.pick(ctx, fmt.Sprintf("Which backup of %s do you want?", folder.Name), s.Text, earlier, newest)
 		if err != nil {

@@ -122,10 +122,10 @@ func (a *App) searchBackups(ctx context.Context, f *RecoverOptions, use func(con
 		return use(ctx, s)
 	}
 	return ask.Steps(open.WithMemo(ctx),
-		ask.Step{Name: "Disk", Run: waitForDisk},
-		ask.Step{Name: "Key", Run: find},
-		ask.Step{Name: "Computer", Run: openAndChoose},
-		ask.Step{Name: "Files", Run: finish})
+		ask.Step{Name: "Backup disk", About: "Where your files are", Run: waitForDisk},
+		ask.Step{Name: "Unlock", About: "With your sheet or password", Run: find},
+		ask.Step{Name: "Old computer", About: "What happened to it", Run: openAndChoose},
+		ask.Step{Name: "Your files", About: "Back where they were", Run: finish})
 }
 
 // openBackups asks whether the old machine was stolen, then opens the backups as s.Recovery. After a theft, the user
@@ -239,7 +239,7 @@ func (a *App) confirmAddresses(
 		case !f.asks:
 			s.unconfirmed = append(s.unconfirmed, t)
 		default:
-			yours, err := a.sure(ctx, fmt.Sprintf("Is this address yours?\n"+
+			yours, err := a.sure(ctx, "Use this address", "Skip this address", fmt.Sprintf("Is this address yours?\n"+
 				"Your backups seem to be at %q, but an attacker may have changed this address.", cmp.Or(t.URL, t.Path)))
 			if err != nil {
 				return err
@@ -282,7 +282,9 @@ func parseTheft(text string) (time.Time, error) {
 
 // askTheft returns the time when the user last had the old machine, or the zero time if it was not stolen.
 func (a *App) askTheft(ctx context.Context) (time.Time, error) {
-	choices := []ask.Choice{choiceNo, choiceYes}
+	notStolen, stolen := ask.No("No, it was not stolen"), ask.Yes("Yes, someone else may have it")
+	notStolen.Icon, stolen.Icon = "computer", "problem"
+	choices := []ask.Choice{notStolen, stolen}
 	if !a.visiting {
 		choices = append(choices, choiceReplacesNone)
 	}
@@ -290,11 +292,11 @@ func (a *App) askTheft(ctx context.Context) (time.Time, error) {
 		Title:    "Was the old computer stolen?",
 		Text:     "Whoever has it could have changed your later backups.",
 		Choices:  ask.Among(choices...),
-		Shortcut: typedYesOrNo,
+		Shortcut: ask.TypedYesOrNo,
 	})
 
 	switch {
-	case err != nil, answer.First() == choiceNo.Value:
+	case err != nil, answer.First() == ask.Declined:
 		return time.Time{}, err
 	case answer.First() == choiceReplacesNone.Value:
 		return time.Time{}, errReplacesNone
@@ -322,6 +324,7 @@ func (a *App) askTheftTime(ctx context.Context, mistake error) (at time.Time, er
 			{Label: "Day", Example: "yesterday or 3 December", Check: checkDay},
 			{Label: "Time, or blank for the whole day", Example: "18:00"},
 		},
+		Button:  "Ignore later backups",
 		Mistake: mistake,
 		Check: func(answer ask.Answer) (err error) {
 			at, err = parseTheft(strings.TrimSpace(strings.Join(answer, " ")))
@@ -804,7 +807,7 @@ func (a *App) trustOld(ctx context.Context, f *RecoverOptions, s *search, last *
 		return nil
 	}
 
-	if sure, err := a.sure(ctx, "Is this backup yours?\n"+doubt.Text+" "+doubt.Hint.Line()); sure || err != nil {
+	if sure, err := a.sure(ctx, "Use this backup", "Stop the recovery", "Is this backup yours?\n"+doubt.Text+" "+doubt.Hint.Line()); sure || err != nil {
 		return err
 	}
 	return errhint.Do(errors.New("nothing was recovered"),

@@ -137,6 +137,9 @@ func (a *App) targetForRoom(ctx context.Context, m *machine.Machine, name string
 		}
 		choices = append(choices, c)
 	}
+	if i := slices.IndexFunc(choices, func(c ask.Choice) bool { return c.Warning != "" }); i >= 0 {
+		choices[i].Suggested = true
+	}
 	name, err = a.pick(ctx, "Where do you need room?", "", choices...)
 	if err != nil {
 		return nil, err
@@ -227,7 +230,7 @@ func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, 
 		case err != nil || chosen.Kind == room.Move:
 			return err
 		case chosen.Kind == room.Path:
-			err = a.Purge(ctx, t.Machine, chosen.Path, PurgeOptions{Target: t.Name, forRoom: true})
+			err = a.Purge(ctx, t.Machine, chosen.Path, PurgeOptions{Target: t.Name, forRoom: true, frees: chosen.Bytes})
 		default:
 			err = a.deleteForRoom(ctx, t, chosen)
 		}
@@ -252,7 +255,8 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 	var shown []ask.Choice
 	for i, c := range choices {
 		d := describeChoice(t, c)
-		choice := ask.Choice{Value: strconv.Itoa(i), Name: d.Text, Icon: "trash"}
+		choice := ask.Choice{Value: strconv.Itoa(i), Name: d.Text, Icon: "trash", Rare: !c.Recommended()}
+		choice.Suggested = i == 0 && c.Recommended()
 		choice.Detail = strings.TrimSpace(fmt.Sprintf("Frees about %s. %s", human.Size(d.Bytes), d.Warning))
 		if c.Kind == room.Move {
 			choice.Detail = "Nothing is deleted."
@@ -264,7 +268,13 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 		shown = append(shown, choice)
 	}
 
-	value, err := a.pick(ctx, "Make room", summary+" Only expired backups are deleted without another question.", shown...)
+	answer, err := a.question(ctx, ask.Question{
+		Title:   "Make room",
+		Text:    summary + " Only expired backups are deleted without another question.",
+		Choices: ask.Among(shown...),
+		Others:  "Or delete backups that coffer would keep",
+	})
+	value := answer.First()
 	if err != nil {
 		return room.Choice{}, err
 	}
@@ -285,6 +295,7 @@ func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choic
 		}
 		c.Snapshots = slices.DeleteFunc(slices.Clone(c.Snapshots), func(s *snapshot.Snapshot) bool { return slices.Contains(kept, s) })
 	} else {
+		a.working("Working out what you would lose")
 		loss, err := room.Lost(ctx, t, c.Deletion)
 		if err != nil {
 			return err
@@ -292,9 +303,14 @@ func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choic
 
 		effect := fmt.Sprintf("This deletes backups %s and frees about %s. It cannot be undone.",
 			periodOf(c.Snapshots), human.Size(c.Bytes))
-		lines := slices.Concat(describeLoss(t.Name, loss), namesOf(c.Snapshots), []string{effect})
+		d := deletion{
+			title:  describeChoice(t, c).Text + "?",
+			losses: []targetLoss{{t.Name, loss}},
+			notes:  namesOf(c.Snapshots),
+			effect: effect,
+		}
 		const yes = false
-		if err := a.confirmDeletion(ctx, yes, describeChoice(t, c).Text+"?", lines); err != nil {
+		if err := a.confirmDeletion(ctx, yes, d); err != nil {
 			return err
 		}
 	}

@@ -167,7 +167,7 @@ func (a *App) claimEndpoint(ctx context.Context, m *machine.Machine, takeOver bo
 	}
 	if !takeOver {
 		a.warn("%v", err)
-		if takeOver, err = a.yes(ctx, "Stop it and continue with its objects here?"); err != nil || !takeOver {
+		if takeOver, err = a.yes(ctx, "Continue here", "Leave it running", "Stop it and continue with its objects here?"); err != nil || !takeOver {
 			return cmp.Or(err, errors.New("nothing was changed"))
 		}
 	}
@@ -226,7 +226,7 @@ func (a *App) confirmS3Off(ctx context.Context, s3 *config.S3) error {
 	}
 
 	a.note("This deletes %s. To use the endpoint again, your S3 clients will need new secrets.", keys)
-	sure, err := a.sure(ctx, "Turn the S3 endpoint off?")
+	sure, err := a.sure(ctx, "Turn it off", "Keep it on", "Turn the S3 endpoint off?")
 	if err == nil && !sure {
 		return errors.New("nothing was changed")
 	}

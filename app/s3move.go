@@ -98,7 +98,7 @@ func (a *App) offerMove(ctx context.Context, m *machine.Machine) error {
 	}
 
 	a.say("While the S3 endpoint's objects are being re-encrypted, clients can read but not write.")
-	now, err := a.yes(ctx, "Encrypt them with the new key now?")
+	now, err := a.yes(ctx, "Encrypt them now", "Do it later", "Encrypt them with the new key now?")
 	if err != nil || !now {
 		return err
 	}

@@ -82,18 +82,28 @@ func (a *App) Setup(ctx context.Context, f *SetupOptions) (*SetupResult, error) 
 	}
 
 	var plan setupPlan
+	var result *SetupResult
+	folders := func(ctx context.Context) error { return a.chooseFolders(ctx, f, &plan) }
+	target := func(ctx context.Context) error { return a.chooseFirstTarget(ctx, f, &plan) }
+	protect := func(ctx context.Context) error { return a.protectKey(ctx, f, &plan) }
+	start := func(ctx context.Context) (err error) {
+		result, err = a.carryOut(ctx, f, &plan)
+		return err
+	}
 	err := ask.Steps(ctx,
-		ask.Step{Name: "Files", Run: func(ctx context.Context) error { return a.chooseFolders(ctx, f, &plan) }},
-		ask.Step{Name: "Target", Run: func(ctx context.Context) error { return a.chooseFirstTarget(ctx, f, &plan) }},
-		ask.Step{Name: "Recovery sheet", Run: func(ctx context.Context) error { return a.protectKey(ctx, f, &plan) }},
+		ask.Step{Name: "Your files", About: "What coffer protects", Run: folders},
+		ask.Step{Name: "Backup disk", About: "Where the copy goes", Run: target},
+		ask.Step{Name: "Recovery sheet", About: "And a password, if you like", Run: protect},
+		ask.Step{Name: "First backup", About: "Runs while you work", Run: start},
 	)
 	if errors.Is(err, errRecovered) {
 		return nil, nil
 	}
-	if err != nil {
-		return nil, err
-	}
+	return result, err
+}
 
+// carryOut sets the machine up as planned, and starts its backups.
+func (a *App) carryOut(ctx context.Context, f *SetupOptions, plan *setupPlan) (*SetupResult, error) {
 	ask.DisableBack(ctx)
 	a.working("Preparing your backups")
 	m, err := setup.Create(ctx, a.ConfigFile, &plan.settings, plan.key, plan.methods...)
@@ -196,7 +206,7 @@ func (a *App) offerSharing(ctx context.Context, f *SetupOptions, t config.Target
 		return true, nil
 	}
 
-	title := "This target already has backups."
+	title := "This place already has backups."
 	if t.Disk != "" {
 		title = "This disk already has backups."
 	}
@@ -208,7 +218,7 @@ func (a *App) offerSharing(ctx context.Context, f *SetupOptions, t config.Target
 		Value: "recover", Name: "Get my files back", Icon: "restore",
 		Detail: "The backups are mine, from a computer that is lost, broken or replaced.",
 	}
-	other := ask.Choice{Value: "other", Name: "Choose another target", Icon: "disk", Rare: true}
+	other := ask.Choice{Value: "other", Name: "Choose another place", Icon: "disk", Rare: true}
 	text := fmt.Sprintf("coffer leaves the backups on %q as they are.", t.Name)
 	chosen, err := a.pick(ctx, title, text, share, getBack, other)
 	if err != nil || chosen != getBack.Value {
@@ -251,8 +261,8 @@ func (a *App) askFolders(ctx context.Context, everything string) ([]string, erro
 	if everything == "/" {
 		all.Detail = "The whole machine"
 	}
-	some := ask.Choice{Value: "some", Name: "Only some folders", Icon: "folder"}
-	chosen, err := a.pick(ctx, "What should coffer back up?", "You can add and remove folders later.", all, some)
+	some := ask.Choice{Value: "some", Name: "Only some folders", Detail: "You pick them next", Icon: "folder"}
+	chosen, err := a.pick(ctx, "What should coffer back up?", "You can add and remove folders later.", suggested(all), some)
 	if err != nil || chosen == all.Value {
 		return []string{everything}, err
 	}
@@ -264,6 +274,7 @@ func (a *App) askFolders(ctx context.Context, everything string) ([]string, erro
 	answer, err := a.question(ctx, ask.Question{
 		Title:  "Which folders?",
 		Fields: []ask.Field{{Label: "Folder", Kind: ask.Folders, Check: exists}},
+		Button: "Back up these folders",
 		Check: func(paths ask.Answer) error {
 			if len(paths) == 0 {
 				return errors.New("choose at least one folder")
@@ -417,6 +428,13 @@ func (a *App) noteFullDiskAccess() {
 	}
 }
 
+// choicePassword is offered next to the recovery sheet, so that a setup without a password needs no further question.
+var choicePassword = ask.Choice{
+	Value: "password", Name: "Add a password first", Icon: "locked",
+	Detail: "Get your files back without the sheet. You need an invitation from someone with a coffer server, " +
+		"or a server of your own.",
+}
+
 // chooseUnlockMethods sets up and returns the key's unlock methods: a paper key and, optionally, a password. The paper
 // key is mandatory because malware on this machine could change the password and then erase the key.
 func (a *App) chooseUnlockMethods(
@@ -442,13 +460,8 @@ func (a *App) chooseUnlockMethods(
 
 	paperMethod := keyring.Method{Kind: keyring.MethodPaper, Since: now()}
 	if asks && !byPassword {
-		invited := ask.Choice{
-			Value: "invited",
-			Name:  "I have an invitation from a friend, or a pairing code from my own server",
-			Rare:  true,
-		}
-		chosen, err := a.giveKeyPage(ctx, settings, key, invited)
-		if err != nil || chosen != invited.Value {
+		chosen, err := a.giveKeyPage(ctx, settings, key, "", choicePassword)
+		if err != nil || chosen != choicePassword.Value {
 			return []keyring.Method{paperMethod}, err
 		}
 		f.Password.joined, err = a.askInvitation(ctx, keyring.Vault(settings.StateDir, key), f.Password.NewVault)
@@ -467,7 +480,8 @@ func (a *App) chooseUnlockMethods(
 	}
 
 	if asks {
-		_, err = a.giveKeyPage(ctx, settings, key)
+		const why = "If you ever forget your password, this sheet still opens your backups."
+		_, err = a.giveKeyPage(ctx, settings, key, why)
 	} else if err = a.writePaperKey(f.PaperKey, settings, key); err == nil {
 		a.warn("%s opens everything. Move it off this machine.", f.PaperKey)
 	}

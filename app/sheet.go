@@ -2,6 +2,7 @@ package app
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,7 +25,7 @@ import (
 
 // The ways to get a page on paper.
 var (
-	choicePrint = ask.Choice{Value: "print", Name: "Print it", Icon: "print", Prints: true}
+	choicePrint = ask.Choice{Value: "print", Name: "Print it", Icon: "print", Prints: true, Suggested: true}
 	choiceWrite = ask.Choice{Value: "write", Name: "Write it by hand", Icon: "pen"}
 )
 
@@ -102,6 +103,7 @@ func (a *App) printPage(ctx context.Context, page sheetPage) error {
 		Text:   strings.TrimSpace(text + "\n" + page.unprintableNote()),
 		Papers: []ask.Paper{{Name: "coffer recovery sheet", PDF: pdf}},
 		Fields: []ask.Field{page.printed, numberField(page.facts)},
+		Button: "Check my sheet",
 	})
 	return err
 }
@@ -156,8 +158,9 @@ func keyScreens(settings *config.User, key seal.Key) sheetPage {
 			Button: "I have written them",
 		},
 		check: ask.Question{
-			Title: "Type the four lines from your paper",
-			Text:  "This confirms that each line is right.",
+			Title:  "Type the four lines from your paper",
+			Text:   "This confirms that each line is right.",
+			Button: "Check my sheet",
 		},
 	}
 
@@ -214,6 +217,7 @@ func cardScreens(m *machine.Machine, card client.Card) sheetPage {
 			Title:  "Type the code from your paper",
 			Text:   "This confirms that it is right.",
 			Fields: []ask.Field{code},
+			Button: "Check my card",
 		},
 	}
 
@@ -240,11 +244,12 @@ func codeField(card client.Card) ask.Field {
 
 // giveKeyPage has the owner print or hand-copy the page of the recovery sheet that holds the key. It returns "" once
 // the page is verified and recorded. The caller may pass extra menu choices; if the owner picks one of them instead,
-// giveKeyPage returns that choice's value.
+// giveKeyPage returns that choice's value. why, if not empty, replaces the usual reason for the page.
 func (a *App) giveKeyPage(
-	ctx context.Context, settings *config.User, key seal.Key, other ...ask.Choice,
+	ctx context.Context, settings *config.User, key seal.Key, why string, other ...ask.Choice,
 ) (chosen string, err error) {
 	page := keyScreens(settings, key)
+	page.why = cmp.Or(why, page.why)
 	chosen, err = a.givePage(ctx, page, other)
 	if err != nil || chosen != "" {
 		return chosen, err
@@ -437,8 +442,8 @@ func (a *App) offerSheet(ctx context.Context, before sheet.Reasons) error {
 }
 
 // completeSheet makes sure that the user ends an operation with a printout that can unlock the backups. If the
-// operation created a recovery card, pass it so that it gets printed; otherwise pass nil. If the user still has no
-// valid printout, they are asked to print the key or the current card.
+// operation created a recovery card, pass it so that it gets printed unless a disk holds it; otherwise pass nil. If
+// the user still has no valid printout, they are asked to print the key or the current card.
 func (a *App) completeSheet(ctx context.Context, m *machine.Machine, made *client.Card) (err error) {
 	ask.DisableBack(ctx)
 

@@ -217,7 +217,7 @@ func (a *App) chooseBucket(ctx context.Context, m *machine.Machine, name string)
 		name = buckets[0].Value
 	default:
 		var err error
-		if name, err = a.pick(ctx, "Which target has a new access key?", "", buckets...); err != nil {
+		if name, err = a.pick(ctx, "Which place has a new access key?", "", buckets...); err != nil {
 			return nil, err
 		}
 	}
@@ -236,7 +236,7 @@ func (a *App) chooseBucket(ctx context.Context, m *machine.Machine, name string)
 // targetRemoveFlow is "target remove" with a confirmation.
 func targetRemoveFlow(configFile, name string) ask.Flow {
 	return Flow(configFile, func(a *App, ctx context.Context) error {
-		yes, err := a.yes(ctx, fmt.Sprintf("Stop backing up to %q?\nThe backups there are kept.", name))
+		yes, err := a.sure(ctx, "Stop backing up there", "Keep backing up", fmt.Sprintf("Stop backing up to %q?\nThe backups there are kept.", name))
 		if err != nil {
 			return err
 		}
@@ -261,7 +261,7 @@ func (a *App) RemoveTarget(ctx context.Context, m *machine.Machine, name string)
 		return err
 	}
 	if len(m.Targets()) == 1 {
-		return errhint.Advise(Usagef("%q is the only target", t.Name),
+		return errhint.Advise(Usagef("%q is the only place with your backups", t.Name),
 			advice.Do("To replace it and keep its backups", action.MoveTarget).Do("Or add another one first", action.AddTarget))
 	}
 	if endpoint.ReceivesObjects(t) {

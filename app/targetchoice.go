@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"coffer/internal/action"
@@ -191,11 +192,17 @@ func listTargetChoices(ctx context.Context, menu diskMenu) (all []ask.Choice) {
 		if d.Path != "" {
 			c.Used = d.Size - d.Free
 			c.Size = d.Size
+			c.Need = max(menu.need, menu.moved)
 		}
 		if menu.tooSmall(d) {
 			c.Warning = "too small"
 		}
 		all = append(all, c)
+	}
+
+	// With several disks, only the user knows which one is meant for backups.
+	if fitting := slices.DeleteFunc(slices.Clone(all), func(c ask.Choice) bool { return c.Warning != "" }); len(fitting) == 1 {
+		all[slices.Index(all, fitting[0])].Suggested = true
 	}
 
 	if len(all) == 0 || err != nil {
@@ -225,11 +232,11 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 	list := ask.Question{
 		Title:    question,
 		Choices:  func() []ask.Choice { return listTargetChoices(ctx, menu) },
+		Others:   "Somewhere else",
 		Shortcut: func(line string) (string, bool) { return typedPrefix + line, strings.ContainsAny(line, `/\:`) },
 	}
 	if menu.need > 0 {
-		list.Text = fmt.Sprintf("A target is a disk or other storage for your backups. coffer erases nothing on it.\n"+
-			"Your files need %s.", human.Size(menu.need))
+		list.Text = fmt.Sprintf("Your files need %s. Nothing on the disk will be erased.", human.Size(menu.need))
 	}
 
 	// Handle targets that need no further input here, so that an error returns to the menu.
@@ -280,7 +287,7 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 // askAddress prompts for the address of a target of the given kind, and passes the resulting target to the accept
 // callback. It repeats the prompt until the callback succeeds.
 func (a *App) askAddress(ctx context.Context, p targetKind, accept acceptTarget) error {
-	q := ask.Question{Title: p.choice.Name, Text: p.text, Fields: p.fields}
+	q := ask.Question{Title: p.choice.Name, Text: p.text, Fields: p.fields, Button: "Back up there"}
 	q.Check = func(answer ask.Answer) error {
 		t, err := answeredTarget(answer[0])
 		if err != nil {
@@ -320,7 +327,7 @@ func (a *App) askKeys(ctx context.Context, t config.Target, accept acceptTarget)
 		return errhint.With(Usagef("missing access key"), "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.")
 	}
 
-	q := ask.Question{Title: fmt.Sprintf("Enter the access key for %q", t.Name), Text: t.URL, Fields: keyFields}
+	q := ask.Question{Title: fmt.Sprintf("Enter the access key for %q", t.Name), Text: t.URL, Fields: keyFields, Button: "Use this key"}
 	q.Check = func(answer ask.Answer) error {
 		if err := a.testKeys(ctx, &t, answer[0], answer[1]); err != nil {
 			return err

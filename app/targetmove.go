@@ -104,7 +104,7 @@ func (a *App) chooseOldTarget(ctx context.Context, m *machine.Machine, o MoveOpt
 	for _, t := range candidates {
 		choices = append(choices, ask.Choice{Value: t.Name, Name: t.Name, Detail: sheet.Describe(t.Target), Icon: "disk"})
 	}
-	name, err := a.pick(ctx, "Which target do you want to replace?",
+	name, err := a.pick(ctx, "Which disk or place do you want to replace?",
 		"coffer copies its backups to the new one, with all old versions.", choices...)
 	if err != nil {
 		return nil, err
@@ -211,7 +211,7 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 
 	again := advice.Do("To continue", action.MoveTarget.For(from.Name, to.Name))
 	if ctx.Err() != nil {
-		a.tell(ask.Warning, "The move is not finished, so both targets stay in use.", again)
+		a.tell(ask.Warning, "The move is not finished, so both places stay in use.", again)
 		return nil, ctx.Err()
 	}
 
@@ -250,7 +250,7 @@ func (a *App) copyAndReplace(ctx context.Context, plan move) ([]report.Gap, erro
 	return gaps, config.Remove(a.ConfigFile, "target", from.Name)
 }
 
-const moveUnfinished = "The move is not finished, so both targets stay in use:"
+const moveUnfinished = "The move is not finished, so both places stay in use:"
 
 // confirmIncompleteMove returns an error unless the user wants to finish a move without what cannot be copied. Repeating
 // the move would not replace an incomplete copy, and finishing it deletes nothing. The gaps start with the given number of
@@ -266,7 +266,7 @@ func (a *App) confirmIncompleteMove(ctx context.Context, plan move, gaps []repor
 			lines = append(lines, g.Text)
 		}
 		lines = append(lines, fmt.Sprintf("Everything else is on %q, and nothing is deleted from %q.", plan.to.Name, plan.from.Name))
-		finish, err = a.sure(ctx, strings.Join(lines, "\n"))
+		finish, err = a.sure(ctx, "Finish the move", "Keep using both", strings.Join(lines, "\n"))
 	}
 	if finish || err != nil {
 		return err
@@ -363,7 +363,7 @@ func (a *App) confirmDefects(ctx context.Context, plan move, gaps []report.Gap, 
 		return errhint.Advise(refused, advice.Say(text).
 			Do("To use the copy as it is", action.ForceMove.For(plan.from.Name, placeOf(plan.to))))
 	}
-	if sure, err := a.sure(ctx, "Use this incomplete copy?\n"+text); sure || err != nil {
+	if sure, err := a.sure(ctx, "Use the incomplete copy", "Keep the old disk", "Use this incomplete copy?\n"+text); sure || err != nil {
 		return err
 	}
 	return errhint.Do(refused, "To try again", action.MoveTarget)
@@ -383,7 +383,7 @@ func (a *App) addCopy(ctx context.Context, m *machine.Machine, t config.Target, 
 
 	var replaces bool
 	if a.Interactive {
-		replaces, err = a.yes(ctx, fmt.Sprintf("Use this copy instead of %q?\n"+
+		replaces, err = a.yes(ctx, "Use the copy", "Keep the original", fmt.Sprintf("Use this copy instead of %q?\n"+
 			"%q has a copy of your backups. coffer can continue them there, with all old versions.", found.Of, t.Name))
 		if err != nil {
 			return err
@@ -395,7 +395,7 @@ func (a *App) addCopy(ctx context.Context, m *machine.Machine, t config.Target, 
 
 	if !replaces {
 		return errhint.Advise(found, advice.Do("To use it instead", action.MoveTarget.For(found.Of, placeOf(t))).
-			Say("To back up to both, delete the copy and add the target again."))
+			Say("To back up to both, delete the copy and add the disk again."))
 	}
 	return a.runMove(ctx, move{from: original, to: t, copied: true})
 }

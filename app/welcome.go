@@ -55,6 +55,9 @@ func (a *App) Welcome(ctx context.Context, browse func(*machine.Machine) error) 
 
 // setupAndLeave runs the setup, and then sends the user to the overview, which shows the progress of the first backup.
 func (a *App) setupAndLeave(ctx context.Context) error {
+	a.leaving = true
+	defer func() { a.leaving = false }()
+
 	result, err := a.Setup(ctx, new(SetupOptions))
 	if result == nil || err != nil {
 		// The setup has failed, or has become a recovery with a result of its own.
@@ -66,7 +69,7 @@ func (a *App) setupAndLeave(ctx context.Context) error {
 func (a *App) askWish(ctx context.Context) (string, error) {
 	return a.pick(ctx, "Welcome to coffer", "coffer keeps a copy of your files that only you can read.",
 		ask.Choice{
-			Value: "setup", Name: "Back up this computer", Icon: "shield",
+			Value: "setup", Name: "Back up this computer", Icon: "shield", Suggested: true,
 			Detail: "You need a USB disk or online storage, and a printer or a pen.",
 		},
 		ask.Choice{

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -44,6 +45,12 @@ func (m *Machine) RefreshCard(ctx context.Context, card client.Card, trust time.
 // cardSum returns a checksum of the card's secret code. It is saved in [State.Card] to remember which card a disk
 // holds.
 func cardSum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Code)) }
+
+// DiskHoldsCard reports whether coffer has stored the card on one of the backup disks. It reads only local state.
+func (m *Machine) DiskHoldsCard(card client.Card) bool {
+	holds := func(t *Target) bool { return t.State().Card == cardSum(card) }
+	return !m.Settings.Vault.CardApart && slices.ContainsFunc(m.Targets(), holds)
+}
 
 // saveCard stores the card (the vault's address and a secret code) on target t, if t is a local disk and the
 // configuration allows it. It skips a disk that was found to be up to date within the given duration.

@@ -35,14 +35,15 @@ type frontend struct {
 // screen is what the user sees of a flow: an open question, running work, or the result.
 type screen struct {
 	ID    string // random; an answer with another ID is from a double click or an old tab
-	Steps []string
+	Steps []ask.Stage
 	Step  int
 	Told  []ask.Message // since the last answer
 
 	Question *ask.Screen // nil unless a question is open
 	draft    draft
 
-	Work ask.Work
+	Work  ask.Work
+	began time.Time // when this screen appeared
 
 	Ended   bool
 	outcome ask.Result
@@ -78,7 +79,7 @@ func startFrontend(ctx context.Context, flow ask.Flow, idle *idleTimer, log *zap
 		idle:          idle,
 		cancel:        cancel,
 		ended:         make(chan struct{}),
-		screen:        screen{ID: rand.Text()},
+		screen:        screen{ID: rand.Text(), began: time.Now()},
 		screenChanged: make(chan struct{}),
 	}
 
@@ -124,6 +125,7 @@ func guarded(flow ask.Flow, log *zap.Logger) ask.Flow {
 // show replaces the screen, and gives it a new ID. The caller must hold mu.
 func (f *frontend) show(s screen) {
 	s.ID = rand.Text()
+	s.began = time.Now()
 	f.screen = s
 	f.version++
 	close(f.screenChanged)
@@ -137,7 +139,11 @@ func (f *frontend) finish(outcome ask.Result, err error) {
 	f.last = answered{}
 
 	// Round drops the monotonic clock, which stands still while the computer sleeps.
-	f.show(screen{Ended: true, outcome: outcome, err: err, endedAt: time.Now().Round(0)})
+	s := screen{Steps: f.screen.Steps, Step: f.screen.Step, Ended: true, outcome: outcome, err: err, endedAt: time.Now().Round(0)}
+	if s.hasBackups() {
+		s.Step = len(s.Steps) - 1
+	}
+	f.show(s)
 }
 
 // Ask implements [ask.Frontend]. It shows the question and blocks until a browser request calls [frontend.reply] or ctx

@@ -92,6 +92,7 @@ func parseFrame() *template.Template {
 	return template.Must(template.New("frame.html").Funcs(template.FuncMap{
 		"icon": icon, "link": link, "home": home, "name": plainName, "join": human.And, "version": coffer.Version,
 		"tone": toneClass, "anyIcon": anyIcon, "rewind": rewindLink, "number": number, "next": func(i int) int { return i + 1 },
+		"words": inPlainWords, "dir": filepath.Dir,
 
 		// render replaces these three.
 		"root":   func() string { return "" },
@@ -146,7 +147,7 @@ func link(to string, pairs ...any) string {
 type framed struct {
 	Page     page
 	URL      *url.URL
-	Sections []section // without any, the page has no navigation
+	Sections []section
 	Pulse    *pulse    // nil if no backups run here
 	Host     string
 	Done     string // see messages

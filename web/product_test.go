@@ -363,7 +363,7 @@ func TestRemoveTargetInService(t *testing.T) {
 	u.sees("<h1>Nothing is backed up to")
 	u.waitsFor("/activity", "A backup target was changed in a browser")
 	removes("first", "yes")
-	u.sees("is the only target", `value="target add"`)
+	u.sees("is the only place", `value="target add"`)
 }
 
 func TestCheckAndNewKeyInService(t *testing.T) {
@@ -397,12 +397,16 @@ func TestPasswordInService(t *testing.T) {
 	u.answers(testvault.New(t, 1).Invite())
 	password := u.find(`Six words</dt><dd><code>([^<]+)`)
 	u.answers(password, password)
-	u.sees("Put your card on paper", "!"+password)
+	u.sees("<h1>Your invitation is accepted", "Your password is ready", "!"+password)
+
+	u.starts("password")
+	u.answers("card")
+	u.sees("Put your card on paper")
 	u.answers("write")
 	code := u.find(`Code</dt><dd><code>([^<]+)`)
 	u.answers()
 	u.answers(code)
-	u.sees("<h1>Your invitation or pairing code is accepted", "Your card is ready", "!"+code)
+	u.sees("<h1>Your card is ready", "!"+code)
 
 	u.starts("password")
 	u.answers("try")
@@ -470,6 +474,7 @@ func testSetupAndRecovery(t *testing.T, b fullBrowser) {
 	p.goTo("Line 3")
 	p.send(lines[2] + "\r" + number)
 	p.sees("6-overview", "Everything is backed up")
+	p.needed("the setup", 6)
 	if status := setup.Wait(); status != 0 {
 		t.Errorf("the setup has ended with %d:\n%s", status, setup.Log())
 	}
@@ -487,10 +492,11 @@ func testSetupAndRecovery(t *testing.T, b fullBrowser) {
 	p.sees("3-stolen", "Was the old computer stolen?")
 	p.chooses("No")
 	p.sees("4-files", "Put your files back now?")
-	p.chooses("Yes")
+	p.chooses("Put my files back")
 	p.sees("5-done", "Your files are back")
 	p.chooses("Show my backups")
 	p.sees("", "Everything is backed up")
+	p.needed("a new computer", 6)
 	if got := replacement.Read("Documents/letter"); got != "Dear Anna\n" {
 		t.Errorf("the letter contains %q", got)
 	}

@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
+	"time"
 
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -18,7 +21,8 @@ import (
 // screenView is the template data for a screen.
 type screenView struct {
 	screen
-	Cards, Rare []ask.Choice
+	Cards, Rare []choiceView
+	Rail        bool // the steps are listed beside the screen
 
 	// These fields belong to a question.
 	Fields  []fieldView
@@ -26,6 +30,32 @@ type screenView struct {
 	Mistake *ask.Message // unless it belongs to a field
 
 	Result result
+}
+
+// choiceView is a choice, and how the backups fit on its disk.
+type choiceView struct {
+	ask.Choice
+	Fit *fit // nil if it is no disk, or a size is unknown
+}
+
+// fit divides a disk into what is in use, what the backups need and what then remains.
+type fit struct {
+	UsedPercent, NeedPercent float64
+	Free                     int64
+	Plenty                   bool // as much again remains for later versions
+}
+
+func fitOf(c ask.Choice) *fit {
+	if c.Size <= 0 || c.Need <= 0 || c.Warning != "" {
+		return nil
+	}
+
+	// A move may find a copy of the backups among the bytes in use.
+	need := min(c.Need, c.Size-c.Used)
+	percent := func(n int64) float64 { return math.Round(1000*float64(n)/float64(c.Size)) / 10 }
+	const visible = 1.5
+	free := c.Size - c.Used - need
+	return &fit{UsedPercent: percent(c.Used), NeedPercent: max(percent(need), visible), Free: free, Plenty: free >= need}
 }
 
 // fieldView is a field, and what the user has entered.
@@ -57,9 +87,9 @@ func liveView(s screen) screenView {
 
 	for _, c := range s.Question.Choices() {
 		if c.Rare && c.Value != "" {
-			v.Rare = append(v.Rare, c)
+			v.Rare = append(v.Rare, choiceView{Choice: c})
 		} else {
-			v.Cards = append(v.Cards, c)
+			v.Cards = append(v.Cards, choiceView{c, fitOf(c)})
 		}
 	}
 	return v
@@ -196,6 +226,43 @@ func (v screenView) Title() string {
 		return v.Result.Title
 	}
 	return cmp.Or(v.Work.What, "One moment, please")
+}
+
+// Deletion returns what the open question would delete, or nil.
+func (v screenView) Deletion() *ask.Deletion {
+	if v.Question == nil || v.Question.Decision == nil {
+		return nil
+	}
+	return v.Question.Decision.Deletion
+}
+
+// Percent returns how much of the running work is done. Its amount must be known.
+func (v screenView) Percent() int64 { return min(100*v.Work.Done/v.Work.All, 100) }
+
+// Elapsed says how long the work has been running, so that work of unknown length still shows a sign of life. It is
+// empty at first.
+func (v screenView) Elapsed() string {
+	seconds := int(time.Since(v.began).Seconds())
+	if seconds < 5 {
+		return ""
+	}
+	return fmt.Sprintf("%d:%02d", seconds/60, seconds%60)
+}
+
+// tildeInText matches the "~" or "~/" with which a path begins. It also matches quoted text, which may be a command.
+var tildeInText = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|(?:^|\s)~(?:/|\B)`)
+
+// inPlainWords makes a sentence of the CLI printable, and names its folders as [home] does.
+func inPlainWords(text string) string {
+	return tildeInText.ReplaceAllStringFunc(human.Printable(text), func(found string) string {
+		if strings.HasPrefix(found, `"`) {
+			return found
+		}
+		if space, isBelow := strings.CutSuffix(found, "~/"); isBelow {
+			return space
+		}
+		return strings.TrimSuffix(found, "~") + homeName
+	})
 }
 
 // PaperLink returns the URL of the question's printable PDF with the given index. The URL ends with the document's

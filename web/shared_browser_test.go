@@ -65,7 +65,7 @@ func TestShareAndMoveInChromium(t *testing.T) {
 	p.sees("6-stolen", "Was the old computer stolen?")
 	p.chooses("No")
 	p.sees("", "Put your files back now?")
-	p.chooses("Yes")
+	p.chooses("Put my files back")
 	p.sees("", "Your files are back")
 	if got := replacement.Read("letter"); got != "Dear Ben\n" {
 		t.Errorf("the letter contains %q", got)

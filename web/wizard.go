@@ -146,6 +146,7 @@ func (z *wizard) showNext(rw http.ResponseWriter, r *http.Request) {
 func (z *wizard) show(rw http.ResponseWriter, r *http.Request, f *frontend) error {
 	s, _ := f.current()
 	v := liveView(s)
+	v.Rail = z.isSetupPage() || len(s.Steps) > 1
 	switch {
 	case s.Question != nil:
 		v.addQuestion()
@@ -245,6 +246,10 @@ func readAnswer(form url.Values, s screen) (answer ask.Answer, entered draft, mi
 		value := unescaped(form.Get("value"))
 		if value == "" || !slices.ContainsFunc(q.Choices(), func(c ask.Choice) bool { return c.Value == value }) {
 			return nil, draft{}, errors.New("this choice is no longer available")
+		}
+		deletes := q.Decision != nil && q.Decision.Deletion != nil && value == ask.Accepted
+		if deletes && !form.Has("sure") {
+			return nil, draft{}, errors.New("nothing was deleted. To delete, tick the box first")
 		}
 		return ask.Answer{value}, draft{}, nil
 	case choosesFolders(q):

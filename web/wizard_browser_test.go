@@ -46,9 +46,9 @@ func (b *tab) value(expression string) string { return eval[string](b, expressio
 
 func (b *tab) inspect(name string, check func()) {
 	b.t.Helper()
-	looks := []look{{"dark", 360}, {"light", 960}}
+	looks := []look{{"dark", 375}, {"light", 1280}}
 	if os.Getenv("COFFER_SCREENSHOTS") != "" {
-		looks = append([]look{{"light", 360}, {"dark", 960}}, looks...)
+		looks = append([]look{{"light", 375}, {"dark", 1280}}, looks...)
 	}
 	for _, l := range looks {
 		b.fits(l, name)
@@ -90,6 +90,7 @@ type person struct {
 	fullBrowser
 	t      *testing.T
 	prefix string // of the pictures
+	clicks int    // that a mouse would have needed
 }
 
 func newPerson(t *testing.T, b fullBrowser, prefix string) *person {
@@ -135,6 +136,26 @@ func (p *person) goTo(name string) {
 func (p *person) send(text string) {
 	p.value(`window.before = true; ""`)
 	p.keys(text + "\r")
+	p.clicks++
+}
+
+// takesSuggestion checks that the screen has one suggestion, which begins with name, and chooses it.
+func (p *person) takesSuggestion(name string) {
+	p.t.Helper()
+	got := p.value(`[...document.querySelectorAll("main .primary")].map((e) => e.innerText.trim()).join("|")`)
+	if !strings.HasPrefix(got, name) || strings.Contains(got, "|") {
+		p.t.Fatalf("the suggestion is %q, want %q", got, name)
+	}
+	p.chooses(name)
+}
+
+// needed checks the number of clicks since the last call.
+func (p *person) needed(task string, limit int) {
+	p.t.Helper()
+	if p.clicks > limit {
+		p.t.Errorf("%s needs %d clicks, want at most %d", task, p.clicks, limit)
+	}
+	p.clicks = 0
 }
 
 func (p *person) chooses(name string) {
@@ -160,6 +181,7 @@ func (p *person) download(selector string) string {
 		window.loaded = btoa(Array.from(new Uint8Array(file), (b) => String.fromCharCode(b)).join(""));
 	}); ""`, selector))
 	p.wait(`window.loaded`)
+	p.clicks++
 	file, err := base64.StdEncoding.DecodeString(p.value("loaded"))
 	testfiles.Must(p.t, err)
 	return string(file)
@@ -178,7 +200,7 @@ func (o *tour) places() []ask.Choice {
 	all := []ask.Choice{{Name: "Plug in a USB disk", Detail: "It will appear here.", Icon: "disk"}}
 	if o.plugged.Load() {
 		all = []ask.Choice{
-			{Value: "a", Name: "Backup", Detail: "1.1 TB free", Icon: "disk", Used: 1, Size: 20},
+			{Value: "a", Name: "Elements", Icon: "disk", Used: 60e9, Need: 212e9, Size: 1e12, Suggested: true},
 			{Value: "b", Name: "STICK", Detail: "5.5 GB free", Warning: "too small", Icon: "disk", Used: 10, Size: 16},
 		}
 	}
@@ -220,8 +242,8 @@ func (o *tour) run(ctx context.Context, f ask.Frontend) error {
 
 	err = ask.Steps(ctx,
 		step("Files", &o.folders, ask.Question{Title: "Which folders?", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folders}}}),
-		step("Target", &o.place,
-			ask.Question{Title: "Where should the backups go?", Text: "Your files need 90 GB.", Choices: o.places},
+		step("Backup disk", &o.place,
+			ask.Question{Title: "Where should the backups go?", Text: "Your files need 212 GB.", Choices: o.places, Others: "Somewhere else"},
 			ask.Question{Title: "A folder", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folder}}}),
 		step("Recovery sheet", new(ask.Answer), paper, write, again))
 	if err != nil {

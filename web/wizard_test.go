@@ -138,7 +138,7 @@ func inBubble(t *testing.T, name string, test func(*testing.T)) {
 }
 
 func yesOrNo(title string) ask.Question {
-	return ask.Question{Title: title, Choices: ask.Among(ask.Choice{Value: "yes", Name: "Yes"}, ask.Choice{Value: "no", Name: "No"})}
+	return ask.Question{Title: title, Choices: ask.Among(ask.Choice{Value: "yes", Name: "Go on"}, ask.Choice{Value: "no", Name: "Stay"})}
 }
 
 // asking returns a flow that asks some questions in steps, and tells each answer.

@@ -34,7 +34,7 @@ type shown struct {
 	Grants              string
 	Mistake, Hint       string
 	Back                bool
-	Steps               []string
+	Steps               []ask.Stage
 	Step                int
 }
 
@@ -61,7 +61,10 @@ func shownOf(s ask.Screen) shown {
 
 // words returns all text of the screen, except for Secret and Papers.
 func (s shown) words() string {
-	all := slices.Concat(s.Steps, []string{s.Title, s.Text, s.Mistake, s.Hint, s.Button})
+	all := []string{s.Title, s.Text, s.Mistake, s.Hint, s.Button}
+	for _, step := range s.Steps {
+		all = append(all, step.Name, step.About)
+	}
 	for _, c := range s.Choices {
 		all = append(all, c.Name, c.Detail, c.Warning)
 	}
@@ -85,10 +88,12 @@ type reacts func(shown) reaction
 type script map[string]reacts
 
 // clicks selects the first choice whose name contains name.
+// "Yes" and "No" stand for accepting and declining.
 func clicks(name string) reacts {
+	value, isYesOrNo := ask.TypedYesOrNo(name)
 	return func(s shown) reaction {
 		for _, c := range s.Choices {
-			if c.Value != "" && strings.Contains(c.Name, name) {
+			if (isYesOrNo && c.Value == value) || (!isYesOrNo && c.Value != "" && strings.Contains(c.Name, name)) {
 				return reaction{Answer: ask.Answer{c.Value}}
 			}
 		}

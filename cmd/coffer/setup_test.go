@@ -149,11 +149,11 @@ func TestSetupOfBeginner(t *testing.T) {
 	}).ends(t, exitOK)
 
 	words := straight.words()
-	if found := jargon.FindString(words); found != "" || strings.Contains(words, "password") {
-		t.Errorf("the setup says %q, or names a password:\n%s", found, words)
+	if found := jargon.FindString(words); found != "" || strings.Contains(words, "target") {
+		t.Errorf("the setup says %q, or \"target\":\n%s", found, words)
 	}
-	if !strings.Contains(words, "A target is a disk") {
-		t.Errorf("the setup does not explain what a target is:\n%s", words)
+	if !strings.Contains(words, "Add a password") {
+		t.Errorf("the setup offers no password:\n%s", words)
 	}
 	if !strings.Contains(straight.told(), "✓ coffer now runs automatically") {
 		t.Errorf("the setup ends with\n%s", straight.told())
@@ -274,12 +274,12 @@ func TestSetupFindsBackups(t *testing.T) {
 	old := ready(t)
 	old.write("cake.md", "butter")
 	old.run(exitOK, "backup")
-	const taken = "This target already has backups."
+	const taken = "This place already has backups."
 
 	elsewhere := newPerson(t).withSystemd("")
 	sc := setupAt("", newNotepad(t))
 	sc["A folder"] = inTurn(enters(old.path("target")), enters(emptyFolder(t, "usb")))
-	sc[taken] = clicks("Choose another target")
+	sc[taken] = clicks("Choose another place")
 	run := elsewhere.flow(sc, "setup").ends(t, exitOK)
 	if run.Screens[3].Title != taken || !strings.Contains(elsewhere.summary(), "place usb") {
 		t.Errorf("after %q, the settings are %s", run.titles(), elsewhere.summary())
@@ -329,14 +329,14 @@ func TestSetupAfterUnfinishedRecovery(t *testing.T) {
 func invitedBy(line string, pad *notepad) script {
 	return script{
 		"Make your recovery sheet": func(s shown) reaction {
-			if r := clicks("invitation")(s); r.Answer != nil {
+			if r := clicks("Add a password")(s); r.Answer != nil {
 				return r
 			}
 			return pad.answers(s)
 		},
-		"Enter your invitation or pairing code": enters(line),
-		"Choose a password":                     enters(vaultPassword, vaultPassword),
-		"":                                      pad.answers,
+		"Enter your invitation": enters(line),
+		"Choose a password":     enters(vaultPassword, vaultPassword),
+		"":                      pad.answers,
 	}
 }
 
@@ -372,11 +372,14 @@ func TestSetupWithInvitation(t *testing.T) {
 		end := func(*flowRun) string { return p.summary() + triesOf(p, vaultPassword) }
 		return trial{
 			person: p, args: []string{"setup"}, script: sc,
-			from: "Enter your invitation or pairing code", again: cardAgain(p, "setup"), end: end,
+			from: "Enter your invitation", again: cardAgain(p, "setup"), end: end,
 		}
 	}).ends(t, exitOK)
 
 	straight.hides(t, vaultPassword)
+	if slices.Contains(straight.titles(), "Put your card on paper") {
+		t.Error("the setup asks for a second printout, although the disk holds the card")
+	}
 	at := slices.Index(straight.titles(), "Choose a password")
 	if s := straight.Screens[at]; s.Back || len(s.Secret) != 1 || len(strings.Fields(s.Secret[0].Text)) != 6 {
 		t.Errorf("the question for the password has Back, or proposes none: %+v", s)
@@ -506,7 +509,7 @@ func TestTargetFlows(t *testing.T) {
 			testuser.Shell(t, p.home, "echo expired >.config/coffer/secrets/second-*.secret-key")
 			own := p.in(t)
 			own.env = wrongKeys
-			sc := script{"Which target": clicks("second"), "Enter the access key": enters(s3.Access, s3.Secret)}
+			sc := script{"Which place": clicks("second"), "Enter the access key": enters(s3.Access, s3.Secret)}
 			return trial{person: own, args: []string{"page", "target", "edit"}, script: sc, end: backsUp(own)}
 		}).ends(t, exitOK).hides(t, s3.Secret)
 	})

@@ -275,18 +275,19 @@ func TestSheetInStatus(t *testing.T) {
 	p.says("! Print a new recovery sheet, because your backups have moved.", exitOK, "status")
 }
 
-// The service runs before the card is shown. After Cancel, the status warns until the card is on paper.
+// If no disk holds the card, it needs a page of its own. The service runs before that page is shown. After Cancel, the
+// status warns until the card is on paper.
 func TestCancelAtCard(t *testing.T) {
 	need.Slow(t)
 	started := filepath.Join(t.TempDir(), "started")
 	p := newPerson(t).withSystemd("touch " + started)
 	p.write("Recipes/cake.md", "butter")
-	place := emptyFolder(t, "usb")
+	s3 := testminio.Start(t)
 
 	sc := invitedBy(testvault.New(t, 1).Invite(), newNotepad(t))
 	sc["What should"] = clicks("All my files")
-	sc[whereTo] = clicks("A folder")
-	sc["A folder"] = enters(place)
+	sc[whereTo] = clicks("Online storage")
+	sc["Online storage"] = enters(s3.Endpoint+"/no-disk", s3.Access, s3.Secret)
 	sc["Put your card on paper"] = cancels
 	run := p.flow(sc, "setup").ends(t, exitInterrupted)
 	if _, err := os.Stat(started); err != nil || !strings.Contains(run.told(), "coffer key print") {
@@ -373,6 +374,7 @@ func TestCardOfReplacedServer(t *testing.T) {
 	v, p := testvault.New(t, 0), ready(t)
 	first, second := v.NewServer(), v.NewServer()
 	p.flow(invitedBy(first.Pairing().String(), newNotepad(t)), "page", "friends", "join").ends(t, exitOK)
+	p.run(exitOK, "password", "--card")
 	p.sheetIs("")
 
 	first.Stop()

@@ -44,6 +44,12 @@ type Question struct {
 	// from any goroutine, for example to pick up a newly attached disk.
 	Choices func() []Choice
 
+	// Others is the heading of the rare choices in the web UI. It may be empty.
+	Others string
+
+	// Decision is set by [Decide].
+	Decision *Decision
+
 	// Shortcut, if not nil, lets the user type a line such as "y" or a path instead of selecting a choice. It returns
 	// the answer that the line stands for.
 	Shortcut func(line string) (value string, ok bool)
@@ -77,7 +83,13 @@ type Choice struct {
 	Rare    bool   // the web UI makes it less prominent
 	Prints  bool   // leads to a [Paper]; omitted by front ends that cannot show one
 
+	// Suggested marks the one choice that coffer recommends, which must not lose anything.
+	Suggested bool
+
 	Used, Size int64 // bytes of a disk; 0 if unknown
+	Need       int64 // bytes that the backups would take on it; 0 if unknown
+
+	typed string // replaces Name in a terminal
 }
 
 // Among returns a value for [Question.Choices] that always returns the same choices.
@@ -132,10 +144,10 @@ func (a Answer) First() string {
 // Screen is a question, and its position in the flow.
 type Screen struct {
 	Question
-	Again bool     // the screen is being repeated because the answer failed validation
-	Back  bool     // the user may go back
-	Steps []string // the names of the flow's steps; empty outside [Steps]
-	Step  int      // index in Steps
+	Again bool    // the screen is being repeated because the answer failed validation
+	Back  bool    // the user may go back
+	Steps []Stage // the flow's steps; empty outside [Steps]
+	Step  int     // index in Steps
 }
 
 // ErrBack means that the user wants to go back. A step returns it to [Steps].

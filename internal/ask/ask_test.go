@@ -213,12 +213,12 @@ func TestNamesOfSteps(t *testing.T) {
 		_, err := Ask(ctx, p, Question{Fields: []Field{{}}})
 		return err
 	}
-	inner := func(ctx context.Context) error { return Steps(ctx, Step{"Inner", q}) }
-	if err := Steps(t.Context(), Step{"A", q}, Step{"B", steps(q)}, Step{"C", inner}); err != nil {
+	inner := func(ctx context.Context) error { return Steps(ctx, Step{Name: "Inner", Run: q}) }
+	if err := Steps(t.Context(), Step{"A", "first", q}, Step{"B", "", steps(q)}, Step{"C", "", inner}); err != nil {
 		t.Fatal(err)
 	}
 
-	for i, want := range []string{"[A B C] 0", "[A B C] 1", "[Inner] 0"} {
+	for i, want := range []string{"[{A first} {B } {C }] 0", "[{A first} {B } {C }] 1", "[{Inner }] 0"} {
 		if got := fmt.Sprint(p.screens[i].Steps, p.screens[i].Step); got != want {
 			t.Errorf("screen %d is at %s, want %s", i, got, want)
 		}

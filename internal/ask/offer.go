@@ -26,7 +26,7 @@ type Offer struct {
 	// for their arguments itself. The first action is its command-line equivalent.
 	Actions []action.Action
 
-	Button string // such as "Add a target"
+	Button string // such as "Make room"
 	Flow   Flow
 
 	// ForArg replaces Flow if the flow needs the first argument of its action, such as a path or the name of a target.

@@ -8,14 +8,18 @@ import (
 
 // Step is a repeatable part of a flow. Its side effects must be safe to leave behind if the flow is interrupted.
 type Step struct {
-	Name string // for the user, such as "Target"; steps without names are a part of the step around them
-	Run  func(context.Context) error
+	Name  string // for the user, such as "Backup disk"; steps without names are a part of the step around them
+	About string // a few words below the name; may be empty
+	Run   func(context.Context) error
 }
+
+// Stage is what the user sees of a [Step].
+type Stage struct{ Name, About string }
 
 // position is the state of [Steps].
 type position struct {
 	outer         *position // the steps around these steps, or nil
-	names         []string
+	stages        []Stage
 	step          int
 	firstTitle    string // the title of the first question in the running step
 	answered      bool   // the running step has received an answer
@@ -43,12 +47,12 @@ func (p *position) mayGoBack() bool {
 	return p.answered || len(p.answeredSteps) > 0 || p.outer.mayGoBack()
 }
 
-// namedSteps returns the step names to display and the index of the current step. Calls to [Steps] can be nested, so
+// namedSteps returns the steps to display and the index of the current step. Calls to [Steps] can be nested, so
 // it uses the innermost call whose steps have names.
-func (p *position) namedSteps() (names []string, step int) {
+func (p *position) namedSteps() (stages []Stage, step int) {
 	for ; p != nil; p = p.outer {
-		if slices.ContainsFunc(p.names, func(name string) bool { return name != "" }) {
-			return p.names, p.step
+		if slices.ContainsFunc(p.stages, func(s Stage) bool { return s.Name != "" }) {
+			return p.stages, p.step
 		}
 	}
 	return nil, 0
@@ -78,7 +82,7 @@ func Steps(ctx context.Context, steps ...Step) error {
 	outer := positionOf(ctx)
 	p := &position{outer: outer}
 	for _, s := range steps {
-		p.names = append(p.names, s.Name)
+		p.stages = append(p.stages, Stage{s.Name, s.About})
 	}
 	ctx = context.WithValue(ctx, positionKey{}, p)
 

@@ -199,7 +199,7 @@ func (t *Terminal) list(s Screen) (values []string) {
 
 		values = append(values, c.Value)
 		remarks := slices.DeleteFunc([]string{c.Detail, c.Warning}, func(text string) bool { return text == "" })
-		line := fmt.Sprintf("  %d  %s", len(values), c.Name)
+		line := fmt.Sprintf("  %d  %s", len(values), cmp.Or(c.typed, c.Name))
 		if len(remarks) > 0 {
 			line += "  (" + strings.Join(remarks, ", ") + ")"
 		}

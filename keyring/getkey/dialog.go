@@ -249,7 +249,11 @@ func (d *Dialog) askPaper(ctx context.Context, first string) ([]seal.Key, error)
 // askKey prompts for the lines of the paper key until the user enters a key that opens the backups. The string
 // argument holds line 1 if the user has already typed that line.
 func (d *Dialog) askKey(ctx context.Context, first string) ([]seal.Key, error) {
-	q := ask.Question{Title: "Type the key from your recovery sheet", Text: "Capital letters and dashes do not matter."}
+	q := ask.Question{
+		Title:  "Type the key from your recovery sheet",
+		Text:   "Capital letters and dashes do not matter.",
+		Button: "Open my backups",
+	}
 	for n := 1; n <= keyring.PaperLines; n++ {
 		check := func(text string) error {
 			_, err := keyring.ParsePaperLine(n, text)
@@ -289,7 +293,7 @@ func (d *Dialog) askFields(ctx context.Context, q ask.Question, first string) er
 	}
 
 	if first != "" && q.Mistake == nil {
-		rest, err := ask.Ask(ctx, d.Frontend, ask.Question{Title: q.Title, Text: q.Text, Fields: q.Fields[1:]})
+		rest, err := ask.Ask(ctx, d.Frontend, ask.Question{Title: q.Title, Text: q.Text, Fields: q.Fields[1:], Button: q.Button})
 		if err != nil {
 			return err
 		}

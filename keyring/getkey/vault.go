@@ -92,6 +92,7 @@ func (d *Dialog) AskPassword(ctx context.Context) ([]seal.Key, error) {
 		answer, err := ask.Ask(ctx, d.Frontend, ask.Question{
 			Title:   "Type your password",
 			Fields:  []ask.Field{{Label: label, Kind: ask.Hidden, Check: d.checkPassword}},
+			Button:  "Open my backups",
 			Mistake: mistake,
 		})
 		if err != nil {

@@ -135,6 +135,7 @@ func Now(m *machine.Machine) Present {
 	}
 	if card, servers, ok := knownCard(m); ok {
 		now.Card = CardPage(card, servers, m.Settings.Targets)
+		now.CardOnDisk = m.DiskHoldsCard(card)
 	}
 	return now
 }

@@ -61,6 +61,8 @@ func TestStale(t *testing.T) {
 		return p
 	}
 	both := Present{Key: keyAt(disk), Card: cardAt(code, "Anna=a", disk), HasPaper: true}
+	onDisk := both
+	onDisk.CardOnDisk = true
 	const three = "Anna=a Ben=b Cleo=c"
 
 	for _, c := range []struct {
@@ -86,6 +88,9 @@ func TestStale(t *testing.T) {
 		{"only a password", card("Anna=a"), withPassword("Anna=a", disk), Reasons{}},
 		{"cancel at the card", Printed{}, withPassword("Anna=a", disk), Reasons{Card: NewCard, Missing: true}},
 		{"cancel at the card, with a key", keys(keyAt(disk)), both, Reasons{Card: NewCard}},
+		{"a disk holds the card", keys(keyAt(disk)), onDisk, Reasons{}},
+		{"a disk holds the card, but there is no page", Printed{}, onDisk, Reasons{Key: NewKey, Card: NewCard, Missing: true}},
+		{"a disk holds a newer card than the paper", Printed{Keys: []Page{keyAt(disk)}, Card: Page{ID: "old"}}, onDisk, Reasons{Card: NewCard}},
 		{"neither page", Printed{}, both, Reasons{Key: NewKey, Card: NewCard, Missing: true}},
 		{"another machine has seen the key", card("Anna=a"), both, Reasons{}},
 		{"the vault is forgotten", card("Anna=a"), Present{Key: keyAt(disk)}, Reasons{Key: NewKey, Missing: true}},

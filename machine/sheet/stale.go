@@ -31,6 +31,8 @@ type Present struct {
 	Key      Page
 	Card     Page // zero if this machine knows no card
 	HasPaper bool // the owner has put the key on paper, perhaps on another machine
+
+	CardOnDisk bool // a backup disk holds the card, so that the disk and the password are enough
 }
 
 // Reason completes the sentence "Print a new recovery sheet, because". It is empty if the page is up to date.
@@ -69,6 +71,8 @@ func Stale(printed Printed, now Present) Reasons {
 	switch {
 	case hasCard:
 		r.Card = staleCard(printed.Card, now)
+	case now.CardOnDisk && hasKey && printed.Card.ID == "":
+		// If the disk is lost too, the key opens the other targets. Only someone who has printed a card relies on it.
 	case usesCard:
 		r.Card = NewCard
 	}

@@ -135,7 +135,7 @@ func (h *home) confirms(name string, person *home, next string) {
 	}
 }
 
-const askLine = "Invitation or pairing code: "
+const askLine = "Invitation or code: "
 
 func (h *home) password() string { return h.name + "-likes-a-horse-and-a-stapler" }
 
@@ -144,10 +144,9 @@ func (h *home) setUp(line string, says ...string) {
 	h.t.Helper()
 	h.user.Sh("echo Dear diary >diary")
 	s := h.user.Types("coffer", "setup").Answers("1  All my files", "1", "1  Backup", "1")
-	s.Types(s.Reads(`(\d)  I have an invitation`)[1])
+	s.Types(s.Reads(`(\d)  Add a password`)[1])
 	s.Answers(askLine, line, "New password: ", h.password(), "Again: ", h.password())
-	s.WritesSheet() // the key
-	s.WritesSheet() // the card
+	s.WritesSheet() // the key; the disk holds the card
 	screen := h.finishes("setup", s)
 	for _, text := range says {
 		if !strings.Contains(screen, text) {
@@ -212,7 +211,7 @@ func TestFamily(t *testing.T) {
 	line := lastLine(anna.types("friends invite Ben", "How do friends reach your server?…: ", anna.address,
 		"Send Ben this invitation"))
 	ben.setUp(line, "✓ Hello Ben. Anna's server protects your password.",
-		"Type its pairing code later: coffer friends join")
+		"Enter its code later: coffer friends join")
 	ben.types("friends join", askLine, ben.newServer(),
 		"It will join once Anna has the confirmation codes of two friends.")
 	anna.confirms("Ben", ben, `a second friend. Invite one with "coffer friends invite NAME"`)

@@ -128,7 +128,7 @@ func (m *mouse) setsUp() []string {
 		m.t.Fatalf("the sheet says\n%s", sheet)
 	}
 	m.types(lines[2], number[1])
-	m.clicks("Continue")
+	m.clicks("Check my sheet")
 
 	// The setup stops before the overview only if it has a warning, which depends on the disk of the test machine.
 	const overview = "Everything is backed up"
@@ -145,7 +145,7 @@ func (m *mouse) recovers(lines []string) {
 	m.t.Helper()
 	m.clicks("Get my files back")
 	m.entersKey(lines)
-	m.clicks("Yes")
+	m.clicks("Put my files back")
 
 	m.sees("Your files are back")
 	m.clicks("Show my backups")
@@ -159,7 +159,7 @@ func (m *mouse) entersKey(lines []string) {
 	m.clicks("My recovery sheet")
 	m.sees("Line 4")
 	m.types(lines...)
-	m.clicks("Continue")
+	m.clicks("Open my backups")
 	m.sees("Was the old computer stolen?")
-	m.clicks("No")
+	m.clicks("No, it was not stolen")
 }

@@ -41,14 +41,13 @@ func TestRecording(t *testing.T) {
 			dialogue = dialogue[2:]
 		}
 		if args[0] == "setup" {
-			s.WritesSheet() // the key
-			s.WritesSheet() // the card
+			s.WritesSheet()
 		}
 		s.Ends(0)
 		screen.WriteString(strings.ReplaceAll(testuser.Ordinary(s.Text()), disk, "/media/usb-disk"))
 	}
-	run(laptop, "laptop", "coffer setup --target /media/usb-disk", "my own server\n>", "2",
-		"Invitation or pairing code:", v.invite("dora"),
+	run(laptop, "laptop", "coffer setup --target /media/usb-disk", "of your own.)\n>", "2",
+		"Invitation or code:", v.invite("dora"),
 		"New password:", "correct-horse-and-a-stapler", "Again:", "correct-horse-and-a-stapler")
 	_, card, _ := strings.Cut(laptop.Must("coffer", "password", "--card"), "Your card:")
 	card, _, _ = strings.Cut(card, "\n")

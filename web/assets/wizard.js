@@ -9,7 +9,7 @@ let sent = false;
 // sentLife is how many milliseconds the page waits for that reply. The user may have stopped the request.
 const sentLife = 60000;
 
-const fields = [...document.querySelectorAll(".field input")];
+const fields = [...document.querySelectorAll(".entry input")];
 
 addEventListener("submit", (e) => {
   if (sent) return e.preventDefault();
@@ -44,6 +44,10 @@ addEventListener("click", (e) => {
 // replacePart shows the content of next in part. The focus stays on its button.
 function replacePart(part, next) {
   if (!part || part.innerHTML === next.innerHTML) return;
+
+  // A bar that stays in place can glide to its new value.
+  const [bar, nextBar] = [part, next].map((e) => e.querySelector(":scope > progress[max]"));
+  if (bar && nextBar) return Object.assign(bar, { max: nextBar.max, value: nextBar.value });
 
   const focused = part.contains(document.activeElement) && document.activeElement;
   part.replaceChildren(...next.childNodes);
