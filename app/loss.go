@@ -49,11 +49,15 @@ func (d deletion) parts() *ask.Deletion {
 	parts := &ask.Deletion{Effect: d.effect}
 	for _, l := range d.losses {
 		add := func(files room.Files, permanent bool, title, text string) {
-			if files.Count > 0 {
-				text = fmt.Sprintf(text, l.target, human.Size(files.Bytes))
-				parts.Losses = append(parts.Losses,
-					ask.Loss{Title: title, Text: text, Count: files.Count, Examples: files.Examples, Permanent: permanent})
+			if files.Count == 0 {
+				return
 			}
+			text = fmt.Sprintf(text, l.target, human.Size(files.Bytes))
+			loss := ask.Loss{Title: title, Text: text, Count: files.Count, Permanent: permanent}
+			for i, path := range files.Examples {
+				loss.Examples = append(loss.Examples, ask.File{Path: path, Saved: files.Saved[i]})
+			}
+			parts.Losses = append(parts.Losses, loss)
 		}
 		add(l.Gone, true, "You lose "+human.Count(l.Gone.Count, "file")+" that this computer no longer has",
 			"%q can then no longer restore them (%s).")

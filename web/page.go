@@ -92,7 +92,7 @@ func parseFrame() *template.Template {
 	return template.Must(template.New("frame.html").Funcs(template.FuncMap{
 		"icon": icon, "link": link, "home": home, "name": plainName, "join": human.And, "version": coffer.Version,
 		"tone": toneClass, "anyIcon": anyIcon, "rewind": rewindLink, "number": number, "next": func(i int) int { return i + 1 },
-		"words": inPlainWords, "dir": filepath.Dir,
+		"words": inPlainWords, "lost": lostItem,
 
 		// render replaces these three.
 		"root":   func() string { return "" },
@@ -148,7 +148,7 @@ type framed struct {
 	Page     page
 	URL      *url.URL
 	Sections []section
-	Pulse    *pulse    // nil if no backups run here
+	Pulse    *pulse // nil if no backups run here
 	Host     string
 	Done     string // see messages
 	Waiting  bool   // a flow waits for the user

@@ -17,7 +17,7 @@ import (
 func TestDeletionNeedsTick(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := ask.Decision{Title: "Delete them?", Accept: "Delete permanently", Decline: "Keep my backups", Deletion: &ask.Deletion{
-			Losses: []ask.Loss{{Title: "You lose 2 files", Count: 2, Examples: []string{"/photos/cat.jpg"}, Permanent: true}},
+			Losses: []ask.Loss{{Title: "You lose 2 files", Count: 2, Examples: []ask.File{{Path: "/photos/cat.jpg"}}, Permanent: true}},
 		}}
 		_, u := runStandalone(t, StandaloneConfig{Flow: func(ctx context.Context, f ask.Frontend) error {
 			accepted, err := ask.Decide(ctx, f, d)
@@ -85,6 +85,9 @@ func TestMakeRoomInChromium(t *testing.T) {
 	p.sees("2-leave-out", "out of future backups")
 	p.chooses("Leave it out")
 	p.sees("3-deletion", "You lose 6 files that this computer no longer has")
+	if thumbnail := p.value(`document.querySelector(".loss img").src`); !strings.Contains(thumbnail, "at=") {
+		t.Errorf("%s cannot show a deleted photo", thumbnail)
+	}
 	p.send("")
 	p.sees("", "Or delete backups that coffer would keep")
 

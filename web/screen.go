@@ -236,6 +236,11 @@ func (v screenView) Deletion() *ask.Deletion {
 	return v.Question.Decision.Deletion
 }
 
+// lostItem returns a file that a deletion would lose, as the file browser lists it.
+func lostItem(f ask.File) item {
+	return item{backupPath: backupPath{At: f.Saved}.To(f.Path), Saved: f.Saved}
+}
+
 // Percent returns how much of the running work is done. Its amount must be known.
 func (v screenView) Percent() int64 { return min(100*v.Work.Done/v.Work.All, 100) }
 

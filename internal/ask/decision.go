@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
 
 // The values of the choices that [Yes] and [No] return.
@@ -56,8 +57,14 @@ type Deletion struct {
 type Loss struct {
 	Title, Text string
 	Count       int
-	Examples    []string // absolute paths
-	Permanent   bool     // this computer has no copy
+	Examples    []File
+	Permanent   bool // this computer has no copy
+}
+
+// File is a version of a file in the backups.
+type File struct {
+	Path  string    // absolute
+	Saved time.Time // of a snapshot that contains it
 }
 
 // Decide asks d, and reports whether the user has accepted. It fails if a button lacks a label of its own.

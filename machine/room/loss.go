@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"coffer/backup/choose"
 	"coffer/backup/osfs"
@@ -41,6 +42,9 @@ type Files struct {
 	Count    int      `json:"count"`
 	Bytes    int64    `json:"bytes"`    // of all their versions, before compression
 	Examples []string `json:"examples"` // absolute paths of the largest
+
+	// Saved has, for each example, the time of a snapshot that contains what is lost.
+	Saved []time.Time `json:"-"`
 }
 
 // maxExamples limits [Files.Examples].
@@ -137,7 +141,8 @@ type assessment struct {
 	kept    map[uint64]bool
 	rekeyed map[identity]bool // the files that stay under the newest key, if there are older keys
 	removed map[version][]identity
-	oldKey  map[version]bool // which of removed are under an older key
+	oldKey  map[version]bool      // which of removed are under an older key
+	saved   map[version]time.Time // a snapshot that has each of removed
 }
 
 func (all inventory) lost(ctx context.Context, d Deletion) (Loss, error) {
@@ -169,6 +174,7 @@ func (all inventory) lost(ctx context.Context, d Deletion) (Loss, error) {
 		rekeyed: make(map[identity]bool),
 		removed: make(map[version][]identity),
 		oldKey:  make(map[version]bool),
+		saved:   make(map[version]time.Time),
 	}
 	var walk snapshot.FileWalk
 	for i, s := range slices.Concat(keepers, affected) {
@@ -177,7 +183,7 @@ func (all inventory) lost(ctx context.Context, d Deletion) (Loss, error) {
 			switch {
 			case e.Size == 0:
 			case doomed[s.ID] || inside(d.Path, path):
-				a.remove(path, e, s.repo.Age > 0)
+				a.remove(path, e, s)
 			case keeps:
 				a.keep(e, hasOldKey && s.repo.Age == 0 && s.repo.Has(ctx, e))
 			}
@@ -205,13 +211,14 @@ func (a *assessment) keep(e *tree.Entry, rekeyed bool) {
 	}
 }
 
-func (a *assessment) remove(path string, e *tree.Entry, oldKey bool) {
+func (a *assessment) remove(path string, e *tree.Entry, in stored) {
 	v := version{path, snapshot.ContentOf(e)}
 	if a.kept[v.content] || slices.Contains(a.removed[v], identityOf(e)) {
 		return
 	}
 	a.removed[v] = append(a.removed[v], identityOf(e))
-	if oldKey {
+	a.saved[v] = in.Time
+	if in.repo.Age > 0 {
 		a.oldKey[v] = true
 	}
 }
@@ -238,7 +245,7 @@ func (a *assessment) loss() (l Loss) {
 			changed[v] = false
 		case slices.ContainsFunc(saved, func(id identity) bool { return id.describes(identityOf(&now)) }):
 			here[v.content] = true
-			unchanged[v.path] = now.Size
+			unchanged[v.path] = lostPath{now.Size, a.saved[v]}
 		default:
 			changed[v] = true
 		}
@@ -251,9 +258,9 @@ func (a *assessment) loss() (l Loss) {
 			// The file has moved, and is listed under its new name.
 		case exists:
 			earlier++
-			versions[v.path] += size
+			versions.add(v.path, size, a.saved[v])
 		default:
-			gone[v.path] += size
+			gone.add(v.path, size, a.saved[v])
 		}
 	}
 
@@ -264,14 +271,32 @@ func (a *assessment) loss() (l Loss) {
 	return l
 }
 
-// sizes maps paths to bytes.
-type sizes map[string]int64
+// sizes maps paths to what is lost of them.
+type sizes map[string]lostPath
+
+type lostPath struct {
+	bytes int64
+	saved time.Time // of the last version
+}
+
+func (s sizes) add(path string, bytes int64, saved time.Time) {
+	p := s[path]
+	p.bytes += bytes
+	if saved.After(p.saved) {
+		p.saved = saved
+	}
+	s[path] = p
+}
 
 func (s sizes) summary() Files {
-	paths := slices.SortedFunc(maps.Keys(s), func(a, b string) int { return cmp.Or(cmp.Compare(s[b], s[a]), cmp.Compare(a, b)) })
+	largestFirst := func(a, b string) int { return cmp.Or(cmp.Compare(s[b].bytes, s[a].bytes), cmp.Compare(a, b)) }
+	paths := slices.SortedFunc(maps.Keys(s), largestFirst)
 	files := Files{Count: len(s), Examples: append([]string{}, paths[:min(len(paths), maxExamples)]...)}
-	for _, bytes := range s {
-		files.Bytes += bytes
+	for _, path := range files.Examples {
+		files.Saved = append(files.Saved, s[path].saved)
+	}
+	for _, p := range s {
+		files.Bytes += p.bytes
 	}
 	return files
 }

@@ -89,6 +89,9 @@ addEventListener("paste", (e) => {
   rest[lines.length - 1].focus();
 });
 
+// A photo without a thumbnail keeps its icon.
+for (const image of document.querySelectorAll(".loss img")) image.decode().catch(() => (image.hidden = true));
+
 // The process has just sent this page, so the click is not held in a hidden tab.
 const skipped = document.querySelector("[data-skip]");
 if (skipped) skipped.form.requestSubmit();
