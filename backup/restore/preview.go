@@ -1,12 +1,14 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"slices"
 	"sync"
+	"time"
 
 	"coffer/backup/internal/store"
 	"coffer/backup/osfs"
@@ -37,8 +39,8 @@ type Difference struct {
 	OldSize int64  // size of the existing file
 	Disk    string // the destination, or the mount point inside it that contains Path
 
-	// Newer is set if a Modified file has a later modification time in the snapshot than in the destination.
-	Newer bool
+	// Changed is when the snapshot's version of a Modified file was last written or moved.
+	Changed time.Time
 
 	// Conflict is set if an Absent file must not be added without replacing existing ones.
 	Conflict Conflict
@@ -259,7 +261,8 @@ func (p previewer) compare(d place, e *tree.Entry, name string, siblings []tree.
 		p.visit(diff)
 	case !p.isUnchanged(d, *e, &old):
 		diff.OldSize = old.Size
-		diff.Newer = e.Mtime.Sec > old.Mtime.Sec
+		changed := cmp.Or(e.Ctime, e.Mtime)
+		diff.Changed = time.Unix(changed.Sec, int64(changed.Nsec))
 		p.visit(diff)
 	case e.Type == tree.File && !p.hasOwner(d.outDir, &old, p.owners.users.find(e.UID)):
 		diff.Kind = WrongOwner

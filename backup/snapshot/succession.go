@@ -59,6 +59,9 @@ func keyOf(s *Snapshot, name string) Settled {
 	return Settled{History: s.History, Source: s.Source, Path: name}
 }
 
+// Until returns the order up to which the history and source of s are settled.
+func (all Succession) Until(s *Snapshot) time.Time { return all.until(keyOf(s, "/")) }
+
 // Has reports whether any snapshot with the history and source of s is settled.
 func (all Succession) Has(s *Snapshot) bool {
 	return slices.ContainsFunc(all, func(e Settled) bool { return e.History == s.History && e.Source == s.Source })
@@ -87,7 +90,7 @@ func (all Succession) Unsettled(s *Snapshot) (names []string) {
 	if sameTree {
 		return nil
 	}
-	if s.Order().After(all.until(keyOf(s, "/"))) {
+	if s.Order().After(all.Until(s)) {
 		return []string{"/"}
 	}
 

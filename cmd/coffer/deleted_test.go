@@ -165,6 +165,28 @@ func TestSkippedFilesWereNotDeleted(t *testing.T) {
 	p.run(exitOK, "restore", p.path(album))
 }
 
+// Two deletions within an hour count as one, so the suggested snapshot lacks the work between them.
+func TestWorkBetweenDeletionsComesBack(t *testing.T) {
+	need.Slow(t)
+	p := withAlbum(t)
+	p.write("files/diary", "Monday")
+	p.run(exitOK, "backup")
+	p.Sh("rm 'files/letter 0'")
+	p.run(exitOK, "backup")
+	p.write("files/letter 1", "edited")
+	p.write("files/diary", "Tuesday")
+	p.run(exitOK, "backup")
+
+	p.write("files/diary", "Wednesday")
+	p.Sh("rm files/letter*")
+	p.pastesHint(p.run(exitOK, "backup"))
+	p.hasFile("files/letter 0", "letter 0")
+	p.hasLaterWork("letter 1", "edited")
+	if got := p.Sh("ls files/Later*"); got != "letter 1\n" {
+		t.Errorf("the later work is %q", got)
+	}
+}
+
 // Old files must not be added to a Git repository, but the user has to learn that they are still empty.
 func TestEmptiedFilesOfGitAreReported(t *testing.T) {
 	p := withFiles(t)

@@ -137,7 +137,7 @@ func TestNewerVersionOnLateDisk(t *testing.T) {
 	old := withFiles(t)
 	old.addSecond()
 	old.write("files/thesis", "first draft")
-	old.Sh("touch -d yesterday files/thesis")
+	old.write("files/notes", "notes")
 	old.run(exitOK, "backup")
 	old.write("files/thesis", "final version")
 	old.backsUpWithout("target")
@@ -145,12 +145,14 @@ func TestNewerVersionOnLateDisk(t *testing.T) {
 
 	old.Sh("mv second away")
 	next, _ := old.successor(exitIncomplete)
+	next.write("files/thesis", "first draft, edited")
+	next.write("files/notes", "only this machine has changed these")
 	old.Sh("mv away second")
 	next.run(exitOK, "backup")
 
 	restore := []string{"restore", "~/files", "--at", last.ID}
-	next.hasGap("a newer version of 1 file", exitIncomplete, append(restore, "--missing")...)
-	next.hasFile("files/thesis", "first draft")
+	next.hasGap("changes to 1 file", exitIncomplete, append(restore, "--missing")...)
+	next.hasFile("files/thesis", "first draft, edited")
 	next.hasUnrestored()
 
 	next.run(exitOK, restore...)

@@ -383,19 +383,19 @@ func TestRecoverOffersEarlierTime(t *testing.T) {
 	s.Answers(wasStolen, "n", "Put your files back now?", "y")
 	s.Reads(`Which backup of ~/files do you want(?s:.*)look encrypted(?s:.*)1  The one from before that(?s:.*)> `)
 	s.Types("1")
-	s.Reads(`Later backups have other versions of 1 file(?s:.*)✓ Your files are back`)
+	s.Reads(`Later backups have other versions of 13 files(?s:.*)✓ Your files are back`)
 	next.hasAlbum("")
 	next.hasLaterWork("draft", "later work")
 }
 
-// hasLaterWork requires that the later work consists of one file.
+// hasLaterWork requires a file in the only folder of later work.
 func (p *person) hasLaterWork(name, want string) {
 	p.t.Helper()
-	found, _ := filepath.Glob(p.path("files/Later work */*"))
-	if len(found) != 1 || filepath.Base(found[0]) != name {
-		p.t.Fatalf("the later work is %q, want only %s", found, name)
+	found, _ := filepath.Glob(p.path("files/Later work *"))
+	if len(found) != 1 {
+		p.t.Fatalf("the folders of later work are %q", found)
 	}
-	p.hasFile(strings.TrimPrefix(found[0], p.home), want)
+	p.hasFile(filepath.Join("files", filepath.Base(found[0]), name), want)
 }
 
 // Most files of a home are in hidden folders, and a shell writes its history after the deletion.

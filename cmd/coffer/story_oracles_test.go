@@ -129,7 +129,7 @@ func (w *world) explainsGap(g report.Gap) bool {
 	case "nothing missing":
 		return true // the verb restoreMissing compares the files
 	case "withheld":
-		return strings.Contains(g.Text, gitFolder) || strings.Contains(g.Text, "a newer version") && w.explainsUnrestored()
+		return strings.Contains(g.Text, gitFolder) || strings.Contains(g.Text, "in another version") && w.explainsUnrestored()
 	case "deleted":
 		hasDeleted := w.hasDeleted() || !w.logDeleted.IsZero() // the moments lack the busy log
 		return w.explainsLoss() || w.massChange || w.hadThumbnails || hasDeleted

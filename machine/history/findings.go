@@ -195,7 +195,7 @@ func (h *History) closeAlerts(parts []Part, o RestoreOptions, done Restored) (cl
 // snapshot before it.
 func (h *History) closeDeletions(parts []Part, o RestoreOptions, done Restored) error {
 	withheld := done.Before != nil && done.Before.Withheld.Count > 0
-	if o.To != "" || withheld || done.retryMayHelp() || !h.ofThisMachine() {
+	if o.To != "" || withheld || done.lacksLater || done.retryMayHelp() || !h.ofThisMachine() {
 		return nil
 	}
 

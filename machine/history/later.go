@@ -33,8 +33,8 @@ import (
 // restores the later work: for each file, the newest version in a later snapshot that is neither on the disk nor in the
 // rewind's own snapshot. That rule needs no guess about which content is the good one.
 //
-// A new machine gets the later work too when it passes over its predecessor's last backups on coffer's advice. Since its disk
-// has none of the encrypted files, it leaves out those that look encrypted, which might otherwise be all files once more.
+// Other restores include the later work if they pass over later snapshots on coffer's advice: a recovery from before an
+// attack, and a restore of the files that went missing in a mass deletion.
 
 // LaterWork says where a rewind has put the later work.
 type LaterWork struct {
@@ -56,8 +56,9 @@ type laterFile struct {
 }
 
 // laterSnapshots returns the reachable and trusted snapshots that follow the one of p, newest first. Incomplete
-// snapshots count too, because on a full target they have the only copies.
-func (s *survey) laterSnapshots(ctx context.Context, p Part) (later []*snapshot.Snapshot, err error) {
+// snapshots count too, because on a full target they have the only copies. Those of a successor count only for a rewind,
+// since no other restore moves that machine's work away.
+func (s *survey) laterSnapshots(ctx context.Context, p Part, rewind bool) (later []*snapshot.Snapshot, err error) {
 	if s.everything == nil {
 		s.everything = s.h
 	}
@@ -75,6 +76,7 @@ func (s *survey) laterSnapshots(ctx context.Context, p Part) (later []*snapshot.
 	for _, b := range slices.Backward(s.everything.backups()) {
 		switch {
 		case b.Source != p.Backup.Source || b.Top != Top(p.Backup) || b.Single || !b.Order().After(p.Backup.Order()):
+		case b.History != p.Backup.History && !rewind:
 		case b.Offline == "":
 			later = append(later, b.Snapshot)
 			reachable[b.Root.Subtree] = true
@@ -101,7 +103,7 @@ func (s *survey) laterSnapshots(ctx context.Context, p Part) (later []*snapshot.
 // findLater adds the later work of p to the survey, and notes which of the files to be set aside a snapshot holds. Errors
 // become gaps, because they must not prevent the rewind.
 func (s *survey) findLater(ctx context.Context, p Part, r restore.Options) {
-	later, err := s.laterSnapshots(ctx, p)
+	later, err := s.laterSnapshots(ctx, p, r.Exact)
 	if len(later) > 0 {
 		err = s.selectLater(ctx, p, r, later)
 	}
@@ -151,13 +153,17 @@ func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, lat
 		if db, isLog := osfs.DatabaseOf(file); isLog && chosen[db] {
 			continue
 		}
+
+		// Only a rewind has a reason to doubt the files on the disk.
+		if !r.Exact && available[versions[file][0].content] {
+			continue
+		}
 		candidates := slices.DeleteFunc(versions[file], func(v laterFile) bool { return available[v.content] && !offered[v.content] })
 		for i, v := range candidates {
 			// If the disk no longer has the encrypted version, that one is the newest. The newest version that does not
 			// look encrypted is then offered as well, so a wrong guess only adds a file.
 			noise := v.entry.Flags&tree.Noise != 0
-			newest := i == 0 && (r.Exact || v.in.Alert == nil)
-			if (newest || !noise) && !offered[v.content] {
+			if (i == 0 || !noise) && !offered[v.content] {
 				chosen[file] = true
 				s.later = append(s.later, v)
 				s.Later.add(file, v.entry.Size)

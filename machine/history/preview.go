@@ -33,7 +33,7 @@ type Preview struct {
 
 	Conflicts []Conflict `json:"conflicts,omitempty"` // why files are withheld
 
-	newer FileSet // the differing files that were modified later in the snapshot than here
+	newer FileSet // the differing files that a predecessor has changed after the backup that this machine has restored
 
 	Obstacles
 
@@ -233,12 +233,17 @@ func (s *survey) addPart(ctx context.Context, p Part, r restore.Options, o Resto
 	}
 	wanted := make(map[string]bool)
 	s.wanted[p.Path] = wanted
+	inherits := s.h.inherits(p, o)
+	settled := s.h.Machine.Memory().Self().Succession.Until(p.Backup)
 
 	failed, err := p.Repo().Preview(ctx, p.Backup, r, func(d restore.Difference) {
 		if o.Missing && d.Kind == restore.WrongOwner {
 			return
 		}
 		s.count(d)
+		if inherits && d.Kind == restore.Modified && d.Changed.After(settled) {
+			s.newer.add(d.Path, d.Size)
+		}
 		for _, program := range users[d.Path] {
 			s.InUse = addInUse(s.InUse, InUse{Program: program, File: path.Base(d.Path)})
 		}
@@ -273,9 +278,6 @@ func (s *survey) count(d restore.Difference) {
 		s.Extra.add(d.Path, d.OldSize)
 	case d.Kind == restore.Modified || d.Kind == restore.WrongOwner:
 		s.Differing.add(d.Path, d.Size)
-		if d.Newer {
-			s.newer.add(d.Path, d.Size)
-		}
 	case d.Conflict.Kind == "":
 		s.Missing.add(d.Path, d.Size)
 	default:
@@ -374,7 +376,7 @@ func (h *History) missingGaps(s *survey, parts []Part, o RestoreOptions) []repor
 		gaps = append(gaps, gap)
 	}
 
-	if s.newer.Count > 0 && h.inherits(parts[0], o) {
+	if s.newer.Count > 0 {
 		gaps = append(gaps, h.newerThereGap(s.newer, parts[0], o))
 	}
 
@@ -396,7 +398,7 @@ func (h *History) newerThereGap(newer FileSet, p Part, o RestoreOptions) report.
 	restore := h.restoreFrom(action.RestoreBackup, o, o.Path, p.Backup.ID)
 	return report.Gap{
 		Kind: report.Withheld,
-		Text: fmt.Sprintf("That backup has a newer version of %s that you already have, such as %s.",
+		Text: fmt.Sprintf("That backup has changes to %s that you have in another version, such as %s.",
 			human.Count(newer.Count, "file"), config.FolderName(newer.Paths[0])),
 		Hint: advice.Do("Get a copy to compare", restore.With(action.To("DIR"))).
 			Do("Or restore all of it, which sets differing files aside", restore).

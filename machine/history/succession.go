@@ -209,7 +209,7 @@ func (h *History) recordInherited(ctx context.Context, plan Plan, o RestoreOptio
 			failed = errors.Join(failed, journal.Inherit(p.Backup, p.check.OpenAlert()))
 		}
 		if done.hasAllOf(p, o) {
-			failed = errors.Join(failed, h.recordRestored(ctx, p, name, o))
+			failed = errors.Join(failed, h.recordRestored(ctx, p, name, o, done))
 		}
 	}
 	if failed != nil {
@@ -219,7 +219,7 @@ func (h *History) recordInherited(ctx context.Context, plan Plan, o RestoreOptio
 }
 
 // hasAllOf reports whether an in-place restore has brought back all that it can of p. With --missing, the user has chosen to
-// keep the files that differ, unless p has later versions of them.
+// keep the files that differ, unless the predecessor has changed them too.
 func (r *Restored) hasAllOf(p Part, o RestoreOptions) bool {
 	// A path may have been resolved or renamed, so one that belongs to no part counts for all.
 	belongs := func(path string) bool {
@@ -239,18 +239,6 @@ func (h *History) inherits(p Part, o RestoreOptions) bool {
 	return o.To == "" && h.Machine.Visit == nil && p.chosen.Backup.OnDisk() && h.Machine.Memory().Self().Succeeds(p.Backup)
 }
 
-// declinesAttacked reports whether restoring p ends the question about a later backup of a predecessor that has a
-// ransomware alert.
-func (h *History) declinesAttacked(ctx context.Context, p Part, o RestoreOptions) bool {
-	if !o.Missing || !h.inherits(p, o) {
-		return false
-	}
-
-	// Whatever cannot be read here has not been suggested either.
-	all, _ := FindUnrestored(ctx, h.Machine)
-	return slices.ContainsFunc(all, func(u Unrestored) bool { return u.Clean != nil && u.Clean.ID == p.Backup.ID })
-}
-
 // isMounted reports whether a disk is mounted where the named directory of p's snapshot belongs on this machine.
 func (p Part) isMounted(name string) bool {
 	return isMountPoint(filepath.Join(p.chosen.Backup.Top, name))
@@ -260,8 +248,8 @@ func (p Part) isMounted(name string) bool {
 //
 // A restore of a whole source also settles the same machine's other backups within reach, if they have nothing more to
 // offer. By choosing an earlier backup, the user declines the later ones, and so does filling in from one before an attack,
-// which has restored their later work.
-func (h *History) recordRestored(ctx context.Context, p Part, name string, o RestoreOptions) error {
+// unless some of their later work could not be restored.
+func (h *History) recordRestored(ctx context.Context, p Part, name string, o RestoreOptions, done Restored) error {
 	var others []choose.Backup
 	if name == "/" {
 		others = slices.DeleteFunc(h.reachable(ctx), func(b choose.Backup) bool { return b.History != p.Backup.History })
@@ -273,9 +261,9 @@ func (h *History) recordRestored(ctx context.Context, p Part, name string, o Res
 	var also []choose.Gap
 	for range len(others) {
 		gaps := slices.DeleteFunc(choose.Unrestored(ctx, self, p.Backup.Source, others), func(g choose.Gap) bool {
-			beforeAttack := o.wantsLater() && g.Other.Alert != nil && !p.Backup.Order().After(g.Other.Alert.BeforeOrder)
+			beforeAttack := g.Other.Alert != nil && !p.Backup.Order().After(g.Other.Alert.BeforeOrder)
 			declined := beforeAttack || (declines && g.Other.Order().After(p.Backup.Order()))
-			return !declined && !p.chosen.Supersedes(ctx, g)
+			return (!declined || done.lacksLater) && !p.chosen.Supersedes(ctx, g)
 		})
 		if len(gaps) == 0 {
 			break
