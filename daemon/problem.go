@@ -247,12 +247,17 @@ func targetProblem(st *Status, t *TargetStatus, now time.Time) (p problem.Proble
 // target where all folders are up to date. It returns "" if there is no such target.
 func elsewhere(st *Status, now time.Time) string {
 	for _, t := range st.Targets {
-		behind := slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.surelyUpToDate(t.Here, now) })
-		if !behind && !t.missing() && t.damage() == nil {
+		if t.UpToDate(now) {
 			return fmt.Sprintf("; %q has everything", t.Name)
 		}
 	}
 	return ""
+}
+
+// UpToDate reports whether the target has a current backup of every folder, and no known damage.
+func (t TargetStatus) UpToDate(now time.Time) bool {
+	behind := slices.ContainsFunc(t.Backups, func(b BackupStatus) bool { return !b.surelyUpToDate(t.Here, now) })
+	return !behind && !t.missing() && t.damage() == nil
 }
 
 // works reports whether at least one folder's latest backup to this target succeeded. In that case, failures of other
