@@ -5,10 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"html"
+	"net/url"
 	"os"
 	"os/exec"
+	"os/user"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -16,6 +19,7 @@ import (
 	"coffer/app"
 	"coffer/internal/config"
 	"coffer/internal/durable"
+	"coffer/internal/human"
 	"coffer/internal/safepath"
 	"coffer/machine"
 	"coffer/service"
@@ -46,9 +50,8 @@ this machine is not set up yet, the web UI offers setup and recovery, unless you
 
 In a terminal, the command also prints a single-use link that expires after five minutes and
 signs out all other browsers. If your browser cannot resolve the link's .localhost host name,
-use 127.0.0.1 instead. To connect through a tunnel, use the link's port on both sides:
-
-  ssh -L 9921:127.0.0.1:9921 HOST
+use 127.0.0.1 instead. On a machine without a desktop, it also prints the "ssh -L" command
+that makes the link work on your own computer.
 
 On a machine that is not set up, --target or a flag that supplies the key starts a read-only
 session, which runs until you press Ctrl-C and leaves no key or settings behind.`,
@@ -130,14 +133,55 @@ func (a *cli) showLink(ctx context.Context, links service.Links, onlyPrint bool)
 		return nil
 	}
 
+	connection := os.Getenv("SSH_CONNECTION")
+	remote := !app.HasDesktop() && (connection != "" || (!service.AtLogin && isTerminal(a.out)))
+	if remote {
+		tunnel, err := tunnelFor(links.Secret, connection)
+		if err != nil {
+			return err
+		}
+		a.note("To reach the web UI from your own computer, run this there and leave it running:\n\n  %s\n\n"+
+			"Then open this link in your browser. It works once, within five minutes:\n", tunnel)
+	}
+
 	a.printText("%s", links.Secret)
-	if !onlyPrint && !a.json && isTerminal(a.out) {
+	if !remote && !onlyPrint && !a.json && isTerminal(a.out) {
 		err := openPage(ctx, links)
 		if err != nil {
 			a.note("Open the link in a browser.")
 		}
 	}
 	return a.answer(pageLink{links.Secret})
+}
+
+// tunnelFor returns the ssh command that forwards the port of link to this machine. connection is the value of
+// SSH_CONNECTION, "CLIENT PORT SERVER PORT"; sudo removes it, and the command then uses the host name.
+func tunnelFor(link, connection string) (string, error) {
+	page, err := url.Parse(link)
+	if err != nil {
+		return "", errors.New("the service has sent an invalid link") // err would show the secret
+	}
+	command := fmt.Sprintf("ssh -N -L %[1]s:127.0.0.1:%[1]s", page.Port())
+
+	host, err := os.Hostname()
+	if err != nil {
+		host = "HOST"
+	}
+	if fields := strings.Fields(connection); len(fields) == 4 {
+		host = fields[2]
+		if fields[3] != "22" {
+			command += " -p " + human.ShellWord(fields[3])
+		}
+	}
+
+	login := os.Getenv("SUDO_USER")
+	if me, err := user.Current(); login == "" && err == nil {
+		login = me.Username
+	}
+	if login != "" {
+		host = human.ShellWord(login) + "@" + host
+	}
+	return command + " " + host, nil
 }
 
 // openPage opens the web UI in a browser without passing the secret link as a command-line argument, which other
