@@ -113,3 +113,12 @@ func (a *App) settingsGaps(ctx context.Context, u *config.User) []report.Gap {
 	}
 	return gaps
 }
+
+// KeepsLess reports whether the retention policy next would expire snapshots that the policy current keeps.
+func KeepsLess(next, current config.Keep) bool {
+	if next.All || current.All {
+		return !next.All
+	}
+	return next.Within < current.Within || next.HourlyDays() < current.HourlyDays() ||
+		next.Daily < current.Daily || next.Weekly < current.Weekly || next.Monthly < current.Monthly
+}

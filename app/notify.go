@@ -20,6 +20,11 @@ func (a *App) AddReceiver(ctx context.Context, m *machine.Machine, r notify.Rece
 	if err != nil {
 		return err
 	}
+	return a.SetReceiver(ctx, m, r, address)
+}
+
+// SetReceiver tests the secret URL of a notification receiver and saves it.
+func (a *App) SetReceiver(ctx context.Context, m *machine.Machine, r notify.Receiver, address string) error {
 	if err := r.Try(ctx, m.Settings, address); err != nil {
 		return errhint.With(err, "Nothing was changed. The address looks like "+r.Example)
 	}

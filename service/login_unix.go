@@ -69,8 +69,10 @@ func addLogin(ctx context.Context, args []string) error {
 
 // removeLogin undoes addLogin.
 func removeLogin(ctx context.Context) error {
+	// The file goes first, because the caller may be the service that launchctl ends.
+	err := os.Remove(agentFile())
 	_ = command(ctx, "launchctl", "bootout", domain()+"/coffer") // it may not be loaded
-	if err := os.Remove(agentFile()); !errors.Is(err, fs.ErrNotExist) {
+	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -75,9 +75,9 @@ func TestPage(t *testing.T) {
 	p := m.start()
 	p.saved(time.Time{})
 	v := p.visit("Everything is backed up")
-	v.get("/", "Home/docs")
+	v.get("/settings", "<b>docs</b>")
 	p.until("the endpoint", func(st daemonStatus) bool { return st.EndpointHealth.String() == "works" })
-	v.get("/", "<small>works</small>")
+	v.get("/", ", works</small>")
 	if strings.Contains(p.program.Log(), "cannot be opened yet") {
 		t.Error("the endpoint has needed a second attempt")
 	}
@@ -109,7 +109,7 @@ func TestPage(t *testing.T) {
 	for _, link := range regexp.MustCompile(`/activity/changes\?[^"]*`).FindAllString(v.get("/activity", "What changed"), -1) {
 		_, changed, _ := strings.Cut(v.get(link, "What changed"), "<h2>Changed")
 		changed, _, _ = strings.Cut(changed, "</section>")
-		found = found || strings.Contains(changed, "Home/docs/Recipes/cake.md")
+		found = found || strings.Contains(changed, "<b>cake.md</b><small>docs/Recipes<")
 	}
 	if !found {
 		t.Error("the activity does not show the change")
@@ -118,13 +118,13 @@ func TestPage(t *testing.T) {
 	m.mkdir("Music")
 	m.Write("Music/song", "la")
 	v.get("/folders/add", "Music")
-	v.post("/folders/add", "path=~/Music", "Home/Music")
+	v.post("/folders/add", "path=~/Music", "The folder will be backed up")
 	p.until("second folder", func(st daemonStatus) bool { return len(st.Folders) == 2 && !st.Folders[1].Saved.IsZero() })
-	v.post("/folders/skip", "folder=~/docs&patterns=*.iso", "*.iso")
-	v.post("/settings", "name=when&value=at&time=12:30", "12:30")
-	v.post("/settings", "name=hourly&value=no", "Without a month of hourly backups")
-	v.post("/settings", "name=keep&value=month", `checked>everything for 2 days, then daily for a month<`)
-	v.post("/settings", "name=hourly&value=yes", `checked>everything for 2 days, then hourly for a month<`)
+	v.post("/folders/skip", "folder=~/docs&patterns=*.iso", "1 thing left out")
+	v.post("/settings", "name=when&value=12:30", "12:30")
+	v.post("/settings", "name=hourly&value=no&sure=1", "One a day")
+	v.post("/settings", "name=keep&value=month&sure=1", `value="month" aria-pressed="true"`)
+	v.post("/settings", "name=hourly&value=yes", "One an hour")
 	v.post("/folders/remove", "folder=~/Music", "no longer backed up")
 	if os.Geteuid() == 0 {
 		v.post("/flow/start", "flow=target+add", "sudo coffer target add")
@@ -143,9 +143,9 @@ func TestPageOfLeftOutFiles(t *testing.T) {
 	m.Write("docs/disk.iso", "large")
 	p := m.start()
 	p.saved(time.Time{})
-	v := p.visit("docs")
+	v := p.visit("")
 
-	v.post("/folders/skip", "folder=~/docs&patterns=*.iso", "*.iso")
+	v.post("/folders/skip", "folder=~/docs&patterns=*.iso", "1 thing left out")
 	p.until("a backup of one file", func(st daemonStatus) bool { return st.Folders[0].Files == 1 })
 	v.get("/files?find=disk", `">Left out `)
 	v.get("/files?path=~/docs", `">Left out `)

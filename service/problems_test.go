@@ -83,6 +83,7 @@ func TestOneListOfProblems(t *testing.T) {
 	for _, x := range result.Problems {
 		// The web UI's headline shows the reason on a line of its own.
 		summary, _, _ := strings.Cut(x.Text, ":")
+		summary = strings.NewReplacer("~/", "", "this machine", "this computer").Replace(summary)
 		if !strings.Contains(text, x.Text) || !strings.Contains(page, summary) {
 			t.Errorf("%q is not in the status and the web UI:\n%s\n%s", x.Text, text, page)
 		}

@@ -100,13 +100,24 @@ func startUnit(ctx context.Context) error {
 // Stop stops the service, and keeps systemd or the next login from starting it again.
 func Stop(ctx context.Context, c *config.User) error {
 	err := NewClient(c.Control).Stop(ctx) // the user may have started it by hand
-	if AtLogin {
-		return errors.Join(err, removeLogin(ctx))
+	return errors.Join(err, disable(ctx))
+}
+
+// StopSelf is like [Stop] for a caller inside the service, which ends with it. It returns only if something fails.
+func StopSelf(ctx context.Context, c *config.User) error {
+	err := disable(ctx)
+	return errors.Join(err, NewClient(c.Control).Stop(ctx))
+}
+
+// disable keeps systemd or the next login from starting the service. It may stop the service too.
+func disable(ctx context.Context) error {
+	switch {
+	case AtLogin:
+		return removeLogin(ctx)
+	case hasSystemd():
+		return systemctl(ctx, "disable")
 	}
-	if !hasSystemd() {
-		return err
-	}
-	return errors.Join(err, systemctl(ctx, "disable"))
+	return nil
 }
 
 // Command returns the command that a user types to "start" or "restart" the service.

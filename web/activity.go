@@ -23,6 +23,9 @@ const (
 	sameLineWithin = 10 * time.Minute // backups of the same changes to several targets share a line
 )
 
+// taskNames says in plain words what each maintenance task has done.
+var taskNames = map[string]string{"prune": "Tidied up", "check": "Checked", "restore_test": "Tested a restore from"}
+
 // activityLine is one row of the activity log.
 type activityLine struct {
 	Day, Time    string
@@ -83,8 +86,7 @@ func describe(e daemon.Event, now time.Time) activityLine {
 		l.Folder = backupPath{Path: e.Folder, At: e.Time.Add(-e.Took).Truncate(time.Millisecond)}
 		l.Targets = []string{e.Target}
 		l.Report = *cmp.Or(e.Report, new(report.Report))
-		l.Text = fmt.Sprintf("%s: %s, %s", home(e.Folder), human.Count(l.Report.New+l.Report.Changed, "file"),
-			human.Size(l.Report.Uploaded))
+		l.Text = fmt.Sprintf("Saved %s in %s", human.Count(l.Report.New+l.Report.Changed, "file"), home(e.Folder))
 		if len(l.Report.Failed) > 0 {
 			l.Tone = "warn"
 		}
@@ -108,7 +110,8 @@ func describe(e daemon.Event, now time.Time) activityLine {
 		l.Text = "Resumed"
 
 	case daemon.TaskDone:
-		l.Text = e.Target + ": " + e.Result
+		l.Text = cmp.Or(taskNames[e.Task], "Maintained") + " the backups on " + e.Target
+		l.Detail = human.Sentence(e.Result)
 	case daemon.TaskFailed:
 		l.Text = fmt.Sprintf("Maintenance of %q failed", e.Target)
 		l.Detail = human.Sentence(e.Error)

@@ -201,7 +201,7 @@ func TestFormsStartNoProgram(t *testing.T) {
 	for path, form := range map[string]url.Values{
 		"/folders/add":  {"path": {odd}, "command": {program}, "before": {program}, "user": {"root"}},
 		"/folders/skip": {"folder": {"~"}, "patterns": {escape}},
-		"/settings":     {"name": {"when"}, "value": {"at"}, "time": {escape}},
+		"/settings":     {"name": {"when"}, "value": {escape}},
 	} {
 		s.post(t, c, path, form)
 		check(path)

@@ -19,7 +19,9 @@ var views = map[string]string{
 	"restore": "/files", "restore-folder": "/files?path=~/Recipes", "restore-found": "/files?find=cake", "restore-nothing": "/files?find=zzz",
 	"restore-file": "/files/file?path=~/Recipes/cake.md", "restore-image": "/files/file?path=~/Photos/2.jpg", "restore-photos": "/files?path=~/Photos", "settings": "/settings", "activity": "/activity", "changes": "/activity/changes?path=~&at=" + time.Now().UTC().AddDate(0, 0, -5).Format(time.RFC3339),
 	"folders": "/folders/add", "skip": "/folders/skip?folder=~",
-	"help":         "/help",
+	"help":     "/help",
+	"advanced": "/settings/more", "place": "/settings/place?name=Backup", "phone": "/settings/phone", "off": "/settings/off",
+	"keep": "/settings/keep?name=keep&value=month", "saved": "/settings?saved=mobile&was=no",
 	"restore-past": "/files?path=~/Recipes&at=" + time.Now().AddDate(0, 0, -10).Format(time.DateOnly), "restore-deleted": "/files?path=~/Recipes/old",
 }
 
@@ -195,7 +197,7 @@ func TestBrowserFocus(t *testing.T) {
 	b.focusIs("You can unplug the disk.")
 	s.standIn.set("paused")
 	b.wait(`document.querySelector("h1").innerText.startsWith("Paused")`)
-	b.press(`[action$="/resume"] button`)
+	b.press(`[formaction$="/resume"]`)
 	b.focusIs("Paused")
 
 	// The view changes by itself, and the button with the focus disappears.

@@ -27,6 +27,14 @@ type button struct {
 // asCommand shows an action as a command for a terminal.
 func asCommand(a action.Action) button { return button{Command: a.String()} }
 
+// labelled returns b with a shorter text, for a place where its context says the rest. b may be nil.
+func labelled(text string, b *button) *button {
+	if b != nil {
+		b.Text = text
+	}
+	return b
+}
+
 // buttonFor returns a button that performs a suggested action, or leads to the page for it. If the web UI cannot
 // perform the action, the result shows the equivalent terminal command. The button for dismissing an alert only links
 // to the overview, which explains the consequences.
@@ -64,9 +72,9 @@ func linkButton(a action.Action) button {
 	case a.Is(action.RestoreExact):
 		return button{Text: "See what would change", Link: previewLink(path, backup, modeExact)}
 	case a.Is(action.RemoveFolder), a.Is(action.Skip):
-		return button{Text: "Open the settings", Link: "/settings#folders"}
+		return button{Text: "Open the settings", Link: "/settings#what"}
 	case a.Is(action.RemoveTarget), a.Is(action.ListTargets):
-		return button{Text: "Open the settings", Link: "/settings#targets"}
+		return button{Text: "Open the settings", Link: "/settings#where"}
 	case a.Is(action.AddFolder) && path == "":
 		return button{Text: "Choose folders", Link: "/folders/add"}
 	}

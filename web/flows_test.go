@@ -178,7 +178,7 @@ func TestChangedTargetCausesAlert(t *testing.T) {
 func TestOtherSettingCausesNoAlert(t *testing.T) {
 	s := emptySite(t)
 	_, u := s.serveFlows(t, ordinaryUser)
-	u.post("/settings", "name", "metered", "value", "yes")
+	u.post("/settings", "name", "mobile", "value", "yes")
 	s.wasAsked(t)
 }
 
@@ -250,7 +250,7 @@ func TestHeadlineGetsButton(t *testing.T) {
 		s.standIn.status.Headline = daemon.Verdict(&s.standIn.status)
 		_, u := s.serveFlows(t, ordinaryUser, offers...)
 		u.get("/")
-		u.page = u.find(`(?s)class="hero"(.*?)</section>`)
+		u.page = u.find(`(<button class="button primary"[^>]*>)`)
 		u.sees(`value="key print"`)
 	}
 }
@@ -331,5 +331,5 @@ func TestHeadlineWithColonInName(t *testing.T) {
 	s.standIn.status.Headline = daemon.Verdict(&s.standIn.status)
 	_, u := s.serveFlows(t, ordinaryUser)
 	u.get("/")
-	u.sees("<h1>/Tax: 2025 is not backed up</h1>", "<p>It is locked.</p>")
+	u.sees(">/Tax: 2025 is not backed up</h1>", ">It is locked.</p>")
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"coffer/daemon"
+	"coffer/machine/history"
 )
 
 const (
@@ -18,10 +19,14 @@ const (
 func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 	events := w.config.Subscribe(r.Context())
 	shown := w.restorer.last()
+	var inventory *history.Inventory // it may have been renewed since the page was made
 	w.stream(rw, r, w.config.Stop, liveEvery, liveRefresh, func() (changed bool) {
 		run := w.restorer.last()
 		changed = run != shown
 		shown = run
+		if latest := w.inventory.last(); latest != inventory {
+			changed, inventory = true, latest
+		}
 		for range len(events) {
 			// The kind Changed only says that a file waits for its backup. The next event or liveRefresh shows that.
 			e := <-events

@@ -5,10 +5,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
+	"unicode/utf8"
 
 	"coffer/backup/change"
 	"coffer/daemon"
@@ -17,40 +20,50 @@ import (
 	"coffer/internal/human"
 	"coffer/internal/problem"
 	"coffer/internal/udisks"
+	"coffer/machine/history"
 )
 
 type overviewBody struct {
 	daemon.Status
-	Alerts    []change.Alert    // they take the place of the headline
-	Deletions []change.Deletion // newest first
-	First     problem.Problem   // the problem in the headline
+	Inventory history.Inventory
+	Photos    []history.SavedFile
+
+	Attack    *attack         // it takes the place of the headline
+	Worst     problem.Problem // the problem in the headline
+	Remedy    remedy          // for Worst
 	Others    problem.List
-	Tomorrow  time.Duration // until tomorrow morning
-	CanEject  bool          // on other systems than Linux, people eject on their desktop
+	Deletions []change.Deletion // newest first
+
+	Tomorrow time.Duration // until tomorrow morning
+	CanEject bool          // on other systems than Linux, people eject on their desktop
 }
 
-// overview shows the start page: the overall status, any problems, and recent mass deletions. Ransomware alerts take
-// the place of the overall status.
+// overview shows the start page: what is safe or, in trouble, the worst problem and its steps. It uses only what this
+// computer has recorded, so that it neither wakes a disk nor downloads anything.
 func (w *Web) overview(*http.Request) (page, error) {
 	m := w.config.Machine()
 	st := withoutIncidents(w.config.Status())
 	b := overviewBody{
 		Status:    st,
-		Alerts:    m.Alerts(),
-		Deletions: m.Deletions(),
+		Attack:    w.attackOf(m.Alerts(), st),
 		Others:    st.Rest(),
+		Deletions: m.Deletions(),
 		Tomorrow:  untilMorning(calendar.Now()),
 		CanEject:  runtime.GOOS == "linux",
 	}
 	slices.SortStableFunc(b.Deletions, func(x, y change.Deletion) int { return y.Time.Compare(x.Time) })
-	if len(b.Alerts) > 0 {
-		b.Others = st.Problems
-	}
 
-	if b.Headline.State == "problem" {
-		b.First = st.Problems[0]
-		b.Headline.Text = cmp.Or(b.First.Summary, b.Headline.Text)
-		b.Headline.Detail = human.Sentence(b.First.Reason)
+	switch {
+	case b.Attack != nil:
+		b.Others = st.Problems
+	case b.Headline.State == "problem":
+		b.Worst = st.Problems[0]
+		b.Remedy = w.remedyFor(b.Worst)
+		b.Headline.Text = cmp.Or(b.Worst.Summary, b.Headline.Text)
+		b.Headline.Detail = human.Sentence(b.Worst.Reason)
+	default:
+		b.Inventory = w.currentInventory(st)
+		b.Photos = w.shownPhotos(b.Inventory)
 	}
 	return page{Name: "overview", Title: "Overview", Live: true, Body: b}, nil
 }
@@ -78,21 +91,138 @@ func (o overviewBody) FirstBackup() bool {
 	return !slices.ContainsFunc(o.Folders, func(f daemon.FolderStatus) bool { return !f.Saved.IsZero() })
 }
 
-// AwaitsRetry reports whether the service is waiting to repeat a failed backup to a connected target.
-func (o overviewBody) AwaitsRetry() bool {
-	return o.Headline.State == "waiting" &&
-		slices.ContainsFunc(o.Targets, func(t daemon.TargetStatus) bool { return t.Here && hasFailedBackup(t) })
+// CanBackUp reports whether a connected target lacks changes that a backup could save now.
+func (o overviewBody) CanBackUp() bool {
+	waits := func(b daemon.BackupStatus) bool {
+		return b.State != "running" && (b.Failures > 0 || b.Reason == "schedule" || b.Reason == "held" || !b.Changed.IsZero())
+	}
+	return slices.ContainsFunc(o.Targets, func(t daemon.TargetStatus) bool { return t.Here && slices.ContainsFunc(t.Backups, waits) })
 }
 
-func hasFailedBackup(t daemon.TargetStatus) bool {
-	return slices.ContainsFunc(t.Backups, func(b daemon.BackupStatus) bool { return b.Failures > 0 })
+// Advice returns the steps of the headline's hint, except for the one that has a button of its own.
+func (o overviewBody) Advice() advice.Hint {
+	return slices.DeleteFunc(slices.Clone(o.Headline.Hint), func(s advice.Step) bool { return !s.Action.IsZero() })
+}
+
+// Total returns the number and size of the files in the latest backups.
+func (o overviewBody) Total() (sum daemon.FolderStatus) {
+	for _, f := range o.Folders {
+		sum.Files += f.Files
+		sum.Bytes += f.Bytes
+		sum.InCloud += f.InCloud
+	}
+	return sum
+}
+
+// Strip returns the photos for the row of newest photos.
+func (o overviewBody) Strip() []history.SavedFile { return o.Photos[:min(len(o.Photos), 6)] }
+
+// InChest returns the three photos for the picture of the chest, or nil if there are fewer.
+func (o overviewBody) InChest() []history.SavedFile {
+	if len(o.Photos) < 3 {
+		return nil
+	}
+	return o.Photos[len(o.Photos)-3:]
+}
+
+// Recent returns the last modified files other than photos.
+func (o overviewBody) Recent() []history.SavedFile {
+	return o.Inventory.Others[:min(len(o.Inventory.Others), 4)]
+}
+
+// share is one part of the chart of what takes the space. Start and Width are percentages.
+type share struct {
+	Name         string
+	Size         int64
+	Start, Width float64
+}
+
+// Shares returns the three largest folders, and the rest as a fourth share.
+func (o overviewBody) Shares() (all []share) {
+	total := o.Total().Bytes
+	rest := total
+	add := func(name string, size int64) {
+		if size > 0 && size <= rest { // the inventory may be older than the total
+			all = append(all, share{name, size, percent(total-rest, total), percent(size, total)})
+			rest -= size
+		}
+	}
+	for _, part := range o.Inventory.Parts[:min(len(o.Inventory.Parts), 3)] {
+		add(plainName(part.Path), part.Size)
+	}
+	if len(all) > 0 {
+		add("Everything else", rest)
+	}
+	return all
+}
+
+// percent returns part as a percentage of whole, with one decimal.
+func percent(part, whole int64) float64 {
+	return math.Round(1000*float64(part)/float64(max(whole, 1))) / 10
+}
+
+// RestoreTest says when a restore was last tested, and with what result.
+func (o overviewBody) RestoreTest() string {
+	var last daemon.TaskStatus
+	for _, t := range o.Targets {
+		for _, task := range t.Tasks {
+			if task.Name == "restore_test" && task.LastRun.After(last.LastRun) {
+				last = task
+			}
+		}
+	}
+
+	day := capitalized(human.Day(last.LastRun, time.Now()))
+	switch {
+	case last.LastRun.IsZero():
+		return "Not yet"
+	case last.Error != "":
+		return day + ", and it failed"
+	}
+	return day + ", and it worked"
+}
+
+// capitalized returns text with its first letter in upper case.
+func capitalized(text string) string {
+	_, size := utf8.DecodeRuneInString(text)
+	return strings.ToUpper(text[:size]) + text[size:]
+}
+
+// Copies says how many places have a backup, and how many of those are up to date.
+func (o overviewBody) Copies() string {
+	var places, current int
+	for _, t := range o.Targets {
+		if t.Saved.IsZero() {
+			continue
+		}
+		places++
+		if t.UpToDate(time.Now()) {
+			current++
+		}
+	}
+
+	text := human.Count(places, "place")
+	switch {
+	case places == 0:
+		return "No place yet"
+	case current == 0:
+		return text
+	case current < places:
+		return fmt.Sprintf("%s, %d up to date", text, current)
+	case places == 1:
+		return text + ", up to date"
+	case places == 2:
+		return text + ", both up to date"
+	}
+	return text + ", all up to date"
 }
 
 // Attention returns a link that explains what is wrong with target t. It returns "" unless t has a failed backup or a
 // major problem.
 func (o overviewBody) Attention(t daemon.TargetStatus) string {
 	concerns := func(p problem.Problem) bool { return p.Target == t.Name && p.Severity == problem.Error }
-	if !hasFailedBackup(t) && !slices.ContainsFunc(o.Problems, concerns) {
+	failed := slices.ContainsFunc(t.Backups, func(b daemon.BackupStatus) bool { return b.Failures > 0 })
+	if !failed && !slices.ContainsFunc(o.Problems, concerns) {
 		return ""
 	}
 	return o.problemLink(concerns)
@@ -106,7 +236,7 @@ func (o overviewBody) EndpointAttention() string {
 // problemLink returns a link to the first matching problem on the overview page. If none matches, it links to the
 // activity log, which also shows failures that are too recent to be reported as problems.
 func (o overviewBody) problemLink(matches func(problem.Problem) bool) string {
-	if len(o.Alerts) == 0 && matches(o.First) {
+	if matches(o.Worst) {
 		return "/#headline"
 	}
 	if i := slices.IndexFunc(o.Others, matches); i >= 0 {
@@ -115,17 +245,65 @@ func (o overviewBody) problemLink(matches func(problem.Problem) bool) string {
 	return "/activity"
 }
 
-// Scheduled returns when the schedule starts the next backup of a folder. It returns the zero time if there is no
-// schedule.
-func (o overviewBody) Scheduled(folder string) (next time.Time) {
+// Scheduled returns when the schedule starts the next backup, or the zero time if there is no schedule.
+func (o overviewBody) Scheduled() (next time.Time) {
 	for _, t := range o.Targets {
 		for _, b := range t.Backups {
-			if b.Folder == folder && b.Reason == "schedule" && (next.IsZero() || b.Next.Before(next)) {
+			if b.Reason == "schedule" && (next.IsZero() || b.Next.Before(next)) {
 				next = b.Next
 			}
 		}
 	}
 	return next
+}
+
+// place is a target as the web UI describes it.
+type place struct {
+	daemon.TargetStatus
+	Icon, What string
+}
+
+func isDisk(t daemon.TargetStatus) bool { return t.Kind == "USB disk" }
+
+func placeOf(t daemon.TargetStatus) place {
+	switch t.Kind {
+	case "bucket":
+		return place{t, "cloud", "Online storage"}
+	case "server", "folder":
+		return place{t, t.Kind, capitalized(t.Kind)}
+	}
+	return place{t, "disk", t.Kind}
+}
+
+// State says whether the place is connected or, if that goes without saying, when it last got a backup.
+func (p place) State() string {
+	switch {
+	case p.SafeToRemove:
+		return "safe to unplug"
+	case p.Presence() != "":
+		return p.Presence()
+	case p.Saved.IsZero():
+		return p.Last()
+	}
+	return "saved " + p.Last()
+}
+
+// Fill returns how full the disk is, as a percentage.
+func (p place) Fill() float64 { return max(1, percent(p.Size-p.Free, p.Size)) }
+
+// fileIcon returns the name of the icon for a file.
+func fileIcon(name string) string {
+	switch {
+	case hasExtension(name, ".xlsx .xls .ods .csv .numbers"):
+		return "table"
+	case hasExtension(name, ".mp3 .m4a .flac .ogg .wav"):
+		return "music"
+	case hasExtension(name, videoExtensions):
+		return "film"
+	case hasExtension(name, photoExtensions), hasExtension(name, rawExtensions):
+		return "photo"
+	}
+	return "file"
 }
 
 func (w *Web) backUp(r *http.Request) error {
@@ -178,11 +356,11 @@ func (w *Web) eject(r *http.Request) error {
 	return nil
 }
 
-// Omissions returns a message for each target that is too full to hold a complete backup of folder.
-func (o overviewBody) Omissions(folder string) (all []string) {
+// Omissions returns a message for each backup that its target had no room to complete.
+func (o overviewBody) Omissions() (all []string) {
 	for _, t := range o.Targets {
 		for _, b := range t.Backups {
-			if b.Folder == folder && b.LacksRoom() {
+			if b.LacksRoom() {
 				all = append(all, human.Sentence(b.Error))
 			}
 		}

@@ -2,11 +2,26 @@ package web
 
 import (
 	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"net/url"
+	"os"
+	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/ask"
+	"coffer/internal/config"
+	"coffer/internal/problem"
 	"coffer/internal/udisks"
+	"coffer/machine/history"
+	"coffer/test/testfiles"
+	"coffer/test/testuser"
 )
 
 func TestFailedBackupCanBeRetried(t *testing.T) {
@@ -39,5 +54,160 @@ func TestEjectNamesCause(t *testing.T) {
 		if _, body := s.post(t, c, "/eject", url.Values{"target": {"Backup"}}); !strings.Contains(body, want) {
 			t.Errorf("want %q in:\n%s", want, body)
 		}
+	}
+}
+
+// listedPhotos loads the overview until it shows photos, and returns their addresses by name.
+func listedPhotos(u *user, w *Web) map[string]string {
+	u.get("/")
+	w.inventory.wait()
+	u.get("/")
+
+	all := make(map[string]string)
+	for _, m := range regexp.MustCompile(`src="/\w+(/photo/\w+)" alt="([^"]+)"`).FindAllStringSubmatch(u.page, -1) {
+		all[m[2]] = m[1]
+	}
+	return all
+}
+
+// The overview and its photos come from this computer alone, also in a process that has just started.
+func TestOverviewLeavesTargetAlone(t *testing.T) {
+	s := newSite(t)
+	var requests atomic.Int32
+	bucket := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
+	defer bucket.Close()
+	s.write(".secret", "secret")
+	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.User) {
+		key := s.home(".secret")
+		u.Targets = append(u.Targets, config.Target{Name: "b", URL: bucket.URL + "/anna", AccessKeyFile: key, SecretKeyFile: key})
+	}))
+	if now := s.ReloadSettings(); now.Error != "" {
+		t.Fatal(now.Error)
+	}
+	testfiles.Must(t, os.Rename(s.disk(), s.disk()+".unplugged"))
+
+	w, u := s.serveFlows(t, ordinaryUser)
+	photos := listedPhotos(u, w)
+	u.sees("<b>bread.md</b>", "<b>Photos</b>", "You can go back to", "!gone.jpg", "!.bashrc", "!editor")
+	if len(photos) != 3 {
+		t.Errorf("the photos are %v", photos)
+	}
+	for name, address := range photos {
+		want, err := os.ReadFile(s.home("Photos/" + name))
+		testfiles.Must(t, err)
+		if got := u.send("GET", w.access.root+address, nil); got.Body.String() != string(want) {
+			t.Errorf("%s: status %d, %d bytes", name, got.Code, got.Body.Len())
+		}
+	}
+	if n := requests.Load(); n > 0 {
+		t.Errorf("the bucket has got %d requests", n)
+	}
+}
+
+func TestOverviewServesOnlyListedPhotos(t *testing.T) {
+	s := newSite(t)
+	w, u := s.serveFlows(t, ordinaryUser)
+	photos := listedPhotos(u, w)
+	refused := func(what, address string) {
+		t.Helper()
+		if got := u.send("GET", w.access.root+address, nil); got.Code != http.StatusNoContent || got.Body.Len() > 0 {
+			t.Errorf("%s: status %d, %d bytes", what, got.Code, got.Body.Len())
+		}
+	}
+
+	s.write("Photos/new.jpg", string(photo(8, 8, 1, nil)))
+	info, err := os.Stat(s.home("Photos/new.jpg"))
+	testfiles.Must(t, err)
+	refused("a photo that is not listed",
+		photoLink(history.SavedFile{Path: s.home("Photos/new.jpg"), Size: info.Size(), ModTime: info.ModTime()}))
+
+	testuser.Shell(t, s.home("Photos"), "mv 1.jpg ../moved; ln -s ../moved 1.jpg; rm 2.jpg; mkfifo 2.jpg")
+	refused("a symlink", photos["1.jpg"])
+	refused("a FIFO", photos["2.jpg"])
+	testuser.Shell(t, s.home(""), "mv Photos ../outside; ln -s ../outside Photos")
+	refused("a folder that leads out of the home", photos["3.jpg"])
+	testuser.Shell(t, s.home(""), "rm Photos; mv ../outside Photos")
+
+	w, u = s.serveFlows(t, 0)
+	if shown := listedPhotos(u, w); len(shown) > 0 {
+		t.Errorf("root shows %v", shown)
+	}
+	refused("root", photos["3.jpg"])
+
+	w, u = s.serveFlows(t, ordinaryUser)
+	listedPhotos(u, w)
+	testuser.Shell(t, s.home("Photos"), "touch -d yesterday 3.jpg")
+	refused("a changed photo", photos["3.jpg"])
+}
+
+// A later inventory reuses what it knows of large folders, and must still notice their changes.
+func TestInventoryFollowsBackups(t *testing.T) {
+	s := emptySite(t)
+	for i := range 60 {
+		s.write(fmt.Sprintf("Letters/old/%d", i), "old")
+	}
+	var cache history.InventoryCache
+	for i, name := range []string{"Notes/first", "Letters/second", "Letters/old/third"} {
+		s.write(name, name)
+		modified := time.Now().Add(time.Duration(i+1) * time.Minute)
+		testfiles.Must(t, os.Chtimes(s.home(name), modified, modified))
+		s.backUp(time.Now())
+
+		inv, err := cache.Inventory(t.Context(), s.Machine())
+		testfiles.Must(t, err)
+		if len(inv.Others) != 9 || inv.Others[0].Path != s.home(name) || inv.Parts[0].Path != s.home("Letters") {
+			t.Errorf("after %s: %+v", name, inv)
+		}
+	}
+}
+
+// suggestion returns the only primary element of the page.
+func (u *user) suggestion() string {
+	u.t.Helper()
+	all := regexp.MustCompile(`<(?:a|button) class="button primary".*?</(?:a|button)>`).FindAllString(u.page, -1)
+	if len(all) != 1 {
+		u.t.Fatalf("the page suggests %q", all)
+	}
+	return all[0]
+}
+
+// From the alert, Eject and one more click lead to the preview. Nothing else asks for the disk in between.
+func TestRansomwareSteps(t *testing.T) {
+	s := emptySite(t)
+	writeMany(t, s.home(""), "Documents/letter %d.txt", 60, "Dear Anna")
+	s.backUp(yesterday())
+	encryptAll(t, s.home(""), "Documents/*")
+	s.backUp(time.Now())
+	_, u := s.serveFlows(t, ordinaryUser, offers...)
+
+	for _, c := range []struct{ state, suggested, step string }{
+		{"ok", "Eject Backup", "Backup is still connected"},
+		{"waiting", "It’s clean, continue", "(done)"},
+	} {
+		s.standIn.set(c.state)
+		s.standIn.status.Problems = problem.List{{Text: "The disk is away.", Hint: advice.Say("Plug it in.")}}
+		u.get("/")
+		u.sees("Ransomware may be", c.step, "The disk is away.", "!Plug it in.", "!Get files back", "!Back up now")
+		if got := u.suggestion(); !strings.Contains(got, c.suggested) {
+			t.Errorf("%s: the page suggests %s", c.state, got)
+		}
+	}
+}
+
+func TestOverviewSuggestsOneThing(t *testing.T) {
+	s := emptySite(t)
+	move := ask.Offer{Actions: only(action.MoveTarget), Button: "Move to a new disk"}
+	room := ask.Offer{Actions: only(action.MakeRoom), Button: "Make room"}
+	_, u := s.serveFlows(t, ordinaryUser, append([]ask.Offer{room, move}, offers...)...)
+	for state, want := range map[string]string{
+		"ok": "Get files back", "paused": "Resume now", "empty": "Back up all my files",
+		"access": `value="target edit"`, "full": `value="room"`, "missing": "Get it back",
+	} {
+		s.standIn.set(state)
+		u.get("/")
+		if got := u.suggestion(); !strings.Contains(got, want) {
+			t.Errorf("%s: the page suggests %s", state, got)
+		}
+		u.sees("!<code>", "! ~")
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -81,6 +82,7 @@ var messages = map[string]string{
 	"folder":    "The folder will be backed up from now on.",
 	"stopped":   "The folder is no longer backed up. Its backups are kept.",
 	"ejected":   "You can unplug the disk.",
+	"phone":     "Alerts now also go to your phone. A test message was sent.",
 	"told":      "A test message was sent.",
 	"dismissed": "The alert was dismissed.",
 }
@@ -94,16 +96,22 @@ func parseFrame() *template.Template {
 		"tone": toneClass, "anyIcon": anyIcon, "rewind": rewindLink, "number": number, "next": func(i int) int { return i + 1 },
 		"words": inPlainWords, "lost": lostItem,
 
+		"labelled": labelled, "plain": plain, "capital": capitalized, "place": placeOf, "iconFor": fileIcon, "photo": photoLink,
+		"local": linkToLocal, "folder": filepath.Dir, "day": func(t time.Time) string { return human.Day(t, time.Now()) },
+
 		// render replaces these three.
 		"root":   func() string { return "" },
 		"button": asCommand,
 		"flow":   func(string, ...string) *button { return nil },
 
-		"size": human.Size, "show": human.Printable, "count": human.Count[int],
+		"size": human.Size, "show": human.Printable, "count": count,
 		"ago":  func(t time.Time) string { return human.Ago(t, time.Now()) },
 		"when": func(t time.Time) string { return human.When(t, time.Now()) },
 	}).ParseFS(files, "templates/frame.html", "templates/browser.html"))
 }
+
+// count is [human.Count] for templates, which cannot convert between the types of integers.
+func count(n any, one string) string { return human.Count(reflect.ValueOf(n).Int(), one) }
 
 // homeName is what the web UI calls the home folder.
 const homeName = "Home"
@@ -141,6 +149,17 @@ func link(to string, pairs ...any) string {
 		}
 	}
 	return strings.TrimSuffix(to+"?"+q.Encode(), "?")
+}
+
+// filesLink returns the address of a folder of this computer in the file browser.
+func filesLink(path string) string { return linkToLocal("/files", path) }
+
+// linkToLocal returns the address of the view for a path on this computer.
+func linkToLocal(view, path string) string {
+	if filepath.IsAbs(path) {
+		path = filepath.ToSlash(config.FolderName(path))
+	}
+	return link(view, "path", path)
 }
 
 // framed is the data for the frame template.
@@ -287,7 +306,7 @@ func explain(err error) *pageError {
 			Hint:   advice.Do("Try an earlier version, or repair the backups", action.Repair),
 		}
 	case errors.Is(err, context.DeadlineExceeded):
-		return &pageError{http.StatusGatewayTimeout, "The target did not respond in time.",
+		return &pageError{http.StatusGatewayTimeout, "The place with your backups did not respond in time.",
 			advice.Say("Try again in a minute.")}
 	}
 	return &pageError{http.StatusBadGateway, human.Sentence(err.Error()), nil}

@@ -351,7 +351,7 @@ func TestRemoveTargetInService(t *testing.T) {
 	need.Slow(t)
 	c, u := runningService(t)
 	c.Sh("mkdir second; coffer target add ~/second")
-	u.waitsFor("/settings", `/flow/start?arg=second" name="flow" value="target remove"`)
+	u.waitsFor("/settings/place?name=second", `/flow/start?arg=second" name="flow" value="target remove"`)
 	removes := func(name, answer string) {
 		u.sends("/flow/start?arg="+name, url.Values{"flow": {"target remove"}})
 		u.answers(answer)

@@ -300,7 +300,7 @@ func TestDismissAlert(t *testing.T) {
 	u.opens("/")
 	u.posts("/dismiss", url.Values{"source": {u.find(`name="source" value="([^"]+)"`)}}, http.StatusSeeOther)
 	u.opens("/")
-	u.sees("!encrypted")
+	u.sees("!look encrypted", "!Ransomware")
 	if alerts := u.Machine().Alerts(); len(alerts) > 0 {
 		t.Errorf("still open: %v", alerts)
 	}

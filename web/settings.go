@@ -2,28 +2,20 @@ package web
 
 import (
 	"cmp"
-	"context"
 	"errors"
+	"math"
 	"net/http"
 	"net/url"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"coffer/app"
-	"coffer/internal/advice"
+	"coffer/daemon"
 	"coffer/internal/config"
-	"coffer/internal/human"
-	"coffer/internal/ignore"
-	"coffer/machine"
-	"coffer/machine/setup"
+	"coffer/internal/problem"
+	"coffer/keyring"
 )
-
-// sizeTime limits the time spent measuring folder sizes.
-const sizeTime = 2 * time.Second
 
 // reload makes the service reload its configuration after an edit, and returns an error if the configuration is
 // invalid. If the edit itself failed, as reported by err, reload just returns err.
@@ -37,284 +29,253 @@ func (w *Web) reload(err error) error {
 	return nil
 }
 
-// settings shows the settings as they are in the file.
-func (w *Web) settings(*http.Request) (page, error) {
-	m := w.config.Machine()
-	u, err := config.LoadUser(m.File)
-	if err != nil {
-		return page{}, err
-	}
+// settingsView is the data of the settings pages.
+type settingsView struct {
+	Settings *config.User // as they are in the file
+	Status   daemon.Status
+	File     string
+	Root     bool // the service runs as root
 
-	// Hourly backups have their own switch, so every preset is shown with its current position.
-	var rules []config.KeepRule
-	for _, preset := range config.KeepRules {
-		rules = append(rules, config.KeepRule{Name: preset.Name, Keep: preset.Keep.WithHourly(u.Keep.Hourly)})
-	}
-	if !slices.ContainsFunc(rules, func(k config.KeepRule) bool { return k.Keep == u.Keep }) {
-		rules = append([]config.KeepRule{{Keep: u.Keep}}, rules...) // the user wrote this rule into the file
-	}
+	// When each unlock method was added. The time is zero if there is no such method.
+	Sheet, Password, Heirs time.Time
 
-	alerted := make(map[string]bool)
-	for _, alert := range m.Alerts() {
-		alerted[alert.Source] = true
-	}
-
-	return page{Name: "settings", Title: "Settings", Body: map[string]any{
-		"File":     config.FolderName(m.File),
-		"Settings": u,
-		"Status":   w.config.Status(),
-		"Metered":  !*u.Power.Metered,
-		"Alerted":  alerted,
-		"Rules":    rules,
-		"Methods":  m.Ring.Profile().UnlockMethods(),
-		"KeyFlows": keyFlows(m),
-	}}, nil
+	Saved string     // the name of the setting that has just been changed
+	Undo  url.Values // the form that reverts this change; nil if there is none
 }
 
-// keyFlows returns the names of the key management dialogues that the settings page offers. The "heirs" dialogue,
-// which prints recovery sheets for the user's heirs, is included only if no such sheets exist yet.
-func keyFlows(m *machine.Machine) []string {
-	names := []string{"key print"}
-	if m.Ring.Profile().Heirs().Kit == nil {
-		names = append(names, "heirs")
-	}
-	return append(names, "friends join", "key replace")
-}
-
-// changeSettings updates the setting given by the "name" and "value" form fields.
-func changeSettings(r *http.Request, _ *app.App, m *machine.Machine) error {
-	name, value := r.FormValue("name"), r.FormValue("value")
-	rule := slices.IndexFunc(config.KeepRules, func(k config.KeepRule) bool { return k.Name == value })
-	return config.Edit(m.File, func(u *config.User) {
-		switch {
-		case name == "when" && value == "at":
-			u.Schedule = []string{r.FormValue("time")}
-		case name == "when":
-			u.Schedule = nil
-		case name == "metered":
-			// The form asks whether to back up on metered networks, but the setting says whether to wait there.
-			u.Power.Metered = new(value != "yes")
-		case name == "keep" && rule >= 0: // otherwise, the user has chosen the rule in the file
-			u.Keep = config.KeepRules[rule].Keep.WithHourly(u.Keep.Hourly)
-		case name == "hourly" && value == "yes":
-			u.Keep.Hourly = new(config.PromisedDays)
-		case name == "hourly":
-			u.Keep.Hourly = new(0)
+// settingsPage returns a view that shows the settings with the named template.
+func (w *Web) settingsPage(name, title string) func(*http.Request) (page, error) {
+	return func(r *http.Request) (page, error) {
+		m := w.config.Machine()
+		u, err := config.LoadUser(m.File)
+		if err != nil {
+			return page{}, err
 		}
+
+		v := settingsView{Settings: u, Status: w.config.Status(), File: m.File, Root: w.config.User == 0}
+		for _, method := range m.Ring.Profile().UnlockMethods() {
+			switch {
+			case method.Kind == keyring.MethodPaper:
+				v.Sheet = method.Since
+			case method.Kind == keyring.MethodPassword:
+				v.Password = method.Since
+			case method.Kit != nil:
+				v.Heirs = method.Since
+			}
+		}
+
+		v.Saved = r.FormValue("saved")
+		if was := r.FormValue("was"); was != "" {
+			v.Undo = url.Values{"name": {v.Saved}, "value": {was}}
+		}
+		return page{Name: name, Title: title, Body: v}, nil
+	}
+}
+
+// toggle is the state of one control of the settings page.
+type toggle struct {
+	Name, Value string
+	Saved       bool
+	Undo        url.Values
+}
+
+// Control returns the control for the setting with the given name; see [valueOf].
+func (v settingsView) Control(name string) toggle {
+	return toggle{Name: name, Value: valueOf(v.Settings, name), Saved: v.Saved == name, Undo: v.Undo}
+}
+
+// Folder returns the status of the named source, which is empty until the service has loaded the settings.
+func (v settingsView) Folder(name string) (f daemon.FolderStatus) {
+	if i := slices.IndexFunc(v.Status.Folders, func(f daemon.FolderStatus) bool { return f.Name == name }); i >= 0 {
+		f = v.Status.Folders[i]
+	}
+	return f
+}
+
+// KeyProblems returns the reasons why the user's sheets or password may not open the backups.
+func (v settingsView) KeyProblems() problem.List {
+	return slices.DeleteFunc(slices.Clone(v.Status.Problems), func(p problem.Problem) bool {
+		return !slices.Contains([]problem.Kind{problem.Key, problem.Sheet, problem.Heirs, problem.Vault}, p.Kind)
 	})
 }
 
-func removeFolder(r *http.Request, a *app.App, m *machine.Machine) error {
-	f, err := namedFolder(r, m.Settings)
+// Eras returns the picture of the retention policy.
+func (v settingsView) Eras() []era { return erasOf(v.Settings.Keep) }
+
+// era is one period in the picture of a retention policy.
+type era struct {
+	Name, Kept string
+	Bars       []column // X is a percentage
+}
+
+// erasOf draws the policy k, the oldest period first. It returns nil for a policy that the user has written into the
+// file, whose periods may have any length.
+func erasOf(k config.Keep) []era {
+	hours := k.HourlyDays()
+	if !k.All && (presetOf(k) == "" || (hours != 0 && hours != config.PromisedDays)) {
+		return nil
+	}
+
+	eras := []era{{Name: "Older"}, {Name: "Past year"}, {Name: "Past month"}, {Name: "Past 2 days"}}
+	draw := func(i int, kept string, n int) {
+		eras[i].Kept, eras[i].Bars = kept, nil
+		for j := range n {
+			x := (float64(j) + 0.5) / float64(n)
+			height := math.Round(14 + 14*(float64(i)+x))
+			eras[i].Bars = append(eras[i].Bars, column{X: math.Round(1000*x)/10 - 1, Y: 72 - height, Height: height})
+		}
+	}
+
+	const every = 28
+	draw(0, "Not kept", 0)
+	draw(1, "Not kept", 0)
+	draw(2, "One a day", 9)
+	draw(3, "Every change", every)
+	if k.Monthly > 0 {
+		draw(0, "One a month", 3)
+	}
+	if k.Weekly > 0 {
+		draw(1, "One a week", 6)
+	}
+	if hours > 0 {
+		draw(2, "One an hour", 14)
+	}
+	if k.All {
+		for i := range eras {
+			draw(i, "Every change", every)
+		}
+	}
+	return eras
+}
+
+// presetOf returns the name of the [config.KeepRules] entry that k follows apart from its two switches, or "".
+func presetOf(k config.Keep) string {
+	k.All, k.Hourly = false, nil
+	if k == (config.Keep{}) {
+		return config.KeepRules[0].Name
+	}
+	if i := slices.IndexFunc(config.KeepRules, func(r config.KeepRule) bool { return r.Keep == k }); i >= 0 {
+		return config.KeepRules[i].Name
+	}
+	return ""
+}
+
+// valueOf returns the value of a setting as its form field has it, or "" if no control can express it.
+func valueOf(u *config.User, name string) string {
+	words := map[bool]string{true: "yes", false: "no"}
+	switch name {
+	case "when":
+		return cmp.Or(strings.Join(u.Schedule, ","), "change")
+	case "mobile":
+		return words[!*u.Power.Metered] // the setting says whether to wait on such a network
+	case "desktop":
+		return words[u.Notify.OnDesktop()]
+	case "keep":
+		return presetOf(u.Keep)
+	case "hourly":
+		return words[u.Keep.HourlyDays() > 0]
+	case "all":
+		return words[u.Keep.All]
+	}
+	return ""
+}
+
+// setValue is the inverse of [valueOf]. It reports whether there is such a setting with such a value.
+func setValue(u *config.User, name, value string) bool {
+	on := value == "yes"
+	preset := slices.IndexFunc(config.KeepRules, func(k config.KeepRule) bool { return k.Name == value })
+	switch {
+	case name == "when" && value == "change":
+		u.Schedule = nil
+	case name == "when":
+		u.Schedule = strings.Split(value, ",")
+	case name == "keep" && preset >= 0:
+		u.Keep = config.KeepRules[preset].Keep.WithHourly(u.Keep.Hourly)
+	case !on && value != "no":
+		return false
+	case name == "mobile":
+		u.Power.Metered = new(!on)
+	case name == "desktop":
+		u.Notify.Desktop = new(on)
+	case name == "hourly" && on:
+		u.Keep.Hourly = new(config.PromisedDays)
+	case name == "hourly":
+		u.Keep.Hourly = new(0)
+	case name == "all":
+		u.Keep.All = on
+	default:
+		return false
+	}
+	return true
+}
+
+// settingSections maps each setting to the part of the page that shows it.
+var settingSections = map[string]string{
+	"when": "when", "mobile": "when", "desktop": "alerts", "keep": "keep", "hourly": "keep", "all": "keep",
+}
+
+// proposal returns the settings before and after the change in the form fields "name" and "value".
+func (w *Web) proposal(r *http.Request) (current, next *config.User, err error) {
+	if current, err = config.LoadUser(w.config.Machine().File); err != nil {
+		return nil, nil, err
+	}
+	next = new(*current)
+	if !setValue(next, r.FormValue("name"), r.FormValue("value")) {
+		return nil, nil, &pageError{http.StatusBadRequest, "There is no such setting.", nil}
+	}
+
+	// Without any rule, the settings file means the default policy.
+	if next.Keep.WithHourly(nil) == (config.Keep{}) {
+		next.Keep = config.KeepRules[0].Keep.WithHourly(next.Keep.Hourly)
+	}
+	return current, next, nil
+}
+
+// changeSetting saves one setting, and shows it with a button that undoes the change. A change that would remove old
+// versions first leads to [Web.confirmKeep], which adds the form field "sure".
+func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
+	current, next, err := w.proposal(r)
 	if err != nil {
 		return err
 	}
-	return a.RemoveFolder(r.Context(), m, f.Name)
-}
-
-// testNotify sends a test message on every notification channel.
-func (w *Web) testNotify(r *http.Request) (failed error) {
-	for _, d := range w.config.TestNotify(r.Context()) {
-		if d.Error != "" {
-			failed = errors.Join(failed, errors.New(d.Channel+": "+d.Error))
-		}
+	name, value := r.FormValue("name"), r.FormValue("value")
+	if app.KeepsLess(next.Keep, current.Keep) && r.FormValue("sure") == "" {
+		w.redirect(rw, r, link("/settings/keep", "name", name, "value", value))
+		return nil
 	}
-	return failed
-}
-
-// subfolder is a folder that can be backed up or left out.
-type subfolder struct {
-	backupPath
-	Size  string
-	Saved bool // it is backed up already
-
-	// Pattern is the exclusion that its button adds or removes. It is empty if no button would work.
-	Pattern string
-}
-
-// measureSubfolders lists the visible folders in dir, and spends at most sizeTime on their sizes.
-func measureSubfolders(ctx context.Context, dir backupPath) ([]*subfolder, error) {
-	entries, err := os.ReadDir(dir.absolute())
-	ctx, cancel := context.WithTimeout(ctx, sizeTime)
-	defer cancel()
-
-	var all []*subfolder
-	var sizes sync.WaitGroup
-	for _, e := range entries {
-		if !e.IsDir() || strings.HasPrefix(e.Name(), ".") {
-			continue
-		}
-		path := filepath.Join(dir.absolute(), e.Name())
-		f := &subfolder{backupPath: dir.To(path)}
-		all = append(all, f)
-		sizes.Go(func() {
-			size, err := setup.Measure(ctx, config.Folder{Path: path})
-			f.Size = human.Size(size)
-			if err != nil || ctx.Err() != nil {
-				f.Size = "more than " + f.Size
-			}
-		})
-	}
-	sizes.Wait()
-	return all, err
-}
-
-// chooseFolders shows the subfolders that the user can add to the backups.
-func (w *Web) chooseFolders(r *http.Request) (page, error) {
-	dir, err := parseBackupPath(url.Values{"path": {cmp.Or(r.FormValue("path"), "~")}})
-	if err != nil {
-		return page{}, err
-	}
-
-	all, err := measureSubfolders(r.Context(), dir)
-	for _, f := range all {
-		f.Saved = slices.ContainsFunc(w.config.Machine().Settings.Folders, func(s config.Folder) bool {
-			_, in := config.Within(s.Path, f.absolute())
-			return in
-		})
-	}
-	return page{
-		Name:  "folders",
-		Title: "Add a folder",
-		Body:  map[string]any{"Crumbs": dir.Way(""), "Folders": all},
-	}, err
-}
-
-// addFolders adds the selected folders to the backups.
-func (w *Web) addFolders(r *http.Request, a *app.App, _ *machine.Machine) error {
-	if len(r.Form["path"]) == 0 {
-		return &pageError{http.StatusBadRequest, "No folder is selected.", advice.Say("Go back and tick at least one.")}
-	}
-
-	for _, path := range r.Form["path"] {
-		whole, err := config.Expand("/", path)
-		if err != nil {
+	if current.Notify.OnDesktop() && !next.Notify.OnDesktop() {
+		if err := w.mayChangeAlerts(); err != nil {
 			return err
 		}
-		err = a.AddFolder(r.Context(), w.config.Machine(), []string{whole}, new(app.AddOptions))
-		if errors.Is(err, app.ErrAlreadyAdded) {
-			continue // the user has clicked twice
-		}
-		if err := w.reload(failure(err)); err != nil {
-			return err
-		}
+		w.alertOwner("Alerts on this computer were turned off")
 	}
+
+	err = config.Edit(w.config.Machine().File, func(u *config.User) { setValue(u, name, value) })
+	if err := w.reload(err); err != nil {
+		return err
+	}
+	w.redirect(rw, r, link("/settings", "saved", name, "was", valueOf(current, name))+"#"+settingSections[name])
 	return nil
 }
 
-// leaveOut returns the operation that accepts that the path in the "path" form field is not backed up. See
-// [app.App.LeaveOut].
-func leaveOut(cloudOnly bool) operation {
-	return func(r *http.Request, a *app.App, m *machine.Machine) error {
-		if r.FormValue("path") == "" {
-			return &pageError{http.StatusBadRequest, "No folder is selected.", nil}
-		}
-		path, err := config.Expand("/", r.FormValue("path"))
-		if err != nil {
-			return err
-		}
-
-		_, err = a.LeaveOut(r.Context(), m, path, cloudOnly)
-		return err
-	}
-}
-
-// namedFolder returns the configured folder that the form selects.
-func namedFolder(r *http.Request, u *config.User) (config.Folder, error) {
-	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Name == r.FormValue("folder") })
-	if i < 0 {
-		return config.Folder{}, &pageError{http.StatusNotFound, "This folder is not backed up.", nil}
-	}
-	return u.Folders[i], nil
-}
-
-// skipForm shows a folder's exclude patterns or, after invalid input, what the user typed.
-func (w *Web) skipForm(r *http.Request) (page, error) {
-	f, err := namedFolder(r, w.config.Machine().Settings)
+// confirmKeep asks before the retention policy becomes shorter.
+func (w *Web) confirmKeep(r *http.Request) (page, error) {
+	current, next, err := w.proposal(r)
 	if err != nil {
 		return page{}, err
 	}
-	lines := cmp.Or(r.FormValue("patterns"), strings.Join(f.Exclude, "\n"))
-	body := map[string]any{"Folder": f.Name, "Lines": lines, "Rows": strings.Count(lines, "\n") + 5}
-	if f.OnDisk() {
-		body["Chooser"], err = listExclusions(r, f)
-	}
-	return page{Name: "skip", Title: "Leave files out", Body: body}, err
+	return page{Name: "keep", Title: "Keep fewer old versions?", Body: map[string]any{
+		"Name": r.FormValue("name"), "Value": r.FormValue("value"),
+		"Current": current.Keep, "Next": next.Keep, "Before": erasOf(current.Keep), "After": erasOf(next.Keep),
+	}}, nil
 }
 
-// exclusionChooser lists the subfolders of one directory in a source.
-type exclusionChooser struct {
-	Dir     backupPath
-	Crumbs  []backupPath
-	Folders []*subfolder
-	Unread  error
-}
-
-// listExclusions lists the subfolders of a directory inside source and marks which are excluded from backups. The
-// directory comes from the "path" form field and defaults to the root of source.
-func listExclusions(r *http.Request, source config.Folder) (*exclusionChooser, error) {
-	dir := backupPath{}.To(source.Path)
-	if r.FormValue("path") != "" {
-		var err error
-		if dir, err = parseBackupPath(r.Form); err != nil {
-			return nil, err
-		}
+// showPlace shows one target, with everything that can be done to it.
+func (w *Web) showPlace(r *http.Request) (page, error) {
+	all := w.config.Status().Targets
+	i := slices.IndexFunc(all, func(t daemon.TargetStatus) bool { return t.Name == r.FormValue("name") })
+	if i < 0 {
+		return page{}, errNoPage
 	}
-	if _, inside := config.Within(source.Path, dir.absolute()); !inside {
-		return nil, errNoPage
-	}
-
-	c := &exclusionChooser{Dir: dir, Crumbs: dir.Way(source.Path)}
-	c.Folders, c.Unread = measureSubfolders(r.Context(), dir)
-	rules := ignore.Folder(source.Path, source.Exclude)
-	for _, f := range c.Folders {
-		relative, err := filepath.Rel(source.Path, f.absolute())
-		if err != nil {
-			return nil, err
-		}
-		relative = filepath.ToSlash(relative)
-		f.Saved = !rules.Excludes(relative, true)
-
-		// A pattern with a line break or invalid UTF-8 would not survive the form.
-		pattern := ignore.Subfolder(source.Path, relative)
-		if human.Line(pattern) == pattern && (f.Saved || slices.Contains(source.Exclude, pattern)) {
-			f.Pattern = pattern
-		}
-	}
-	return c, nil
-}
-
-// skipSubfolder excludes a subfolder from backups or includes it again, and redirects back to the subfolder list. The
-// "exclude" form field holds an exclude pattern to add, and the "include" field a pattern to remove.
-func (w *Web) skipSubfolder(rw http.ResponseWriter, r *http.Request) error {
-	change := func(r *http.Request, a *app.App, m *machine.Machine) error {
-		f, err := namedFolder(r, m.Settings)
-		if err != nil {
-			return err
-		}
-
-		undo := r.FormValue("exclude") == ""
-		pattern := cmp.Or(r.FormValue("exclude"), r.FormValue("include"))
-		_, err = a.ChangeSkipped(r.Context(), m, []string{pattern}, f.Name, undo)
-		return err
-	}
-
-	chooser := link("/folders/skip", "folder", r.FormValue("folder"), "path", r.FormValue("path"), "done", "saved")
-	return w.operate(change, "Saved", chooser)(rw, r)
-}
-
-// skip replaces a folder's exclude patterns with the lines of the "patterns" form field.
-func skip(r *http.Request, a *app.App, m *machine.Machine) error {
-	f, err := namedFolder(r, m.Settings)
-	if err != nil {
-		return err
-	}
-
-	var patterns []string
-	for line := range strings.Lines(r.FormValue("patterns")) {
-		if line = strings.TrimSpace(line); line != "" {
-			patterns = append(patterns, line)
-		}
-	}
-	return a.ReplaceSkipped(r.Context(), m, patterns, f.Name)
+	return page{Name: "place", Title: all[i].Name, Body: map[string]any{"Place": placeOf(all[i]), "Only": len(all) == 1}}, nil
 }

@@ -63,6 +63,7 @@ type Web struct {
 	log       *zap.Logger
 	handler   http.Handler
 	wizard    *wizard
+	inventory *inventory
 	restorer  *restorer
 	timelines *timelines
 	folders   snapshot.FolderCache
@@ -74,6 +75,7 @@ func New(c Config) *Web {
 	ctx, cancel := context.WithCancel(context.Background())
 	w := &Web{config: c, log: c.Log, access: newAccess(c.Port, c.Log), stopFlows: cancel}
 	w.wizard = w.newWizard(ctx)
+	w.inventory = &inventory{ctx: ctx}
 	w.restorer = &restorer{ctx: ctx}
 	w.timelines = newTimelines(ctx, timelinePatience)
 
@@ -94,6 +96,7 @@ func (w *Web) Close() {
 	w.stopFlows()
 	w.wizard.interrupt()
 	w.restorer.wait()
+	w.inventory.wait()
 }
 
 func (w *Web) routes() http.Handler {
@@ -119,8 +122,17 @@ func (w *Web) routes() http.Handler {
 		"POST /dismiss/cloud":   w.operate(leaveOut(true), "Saved", "/?done=saved"),
 		"GET /activity":         w.show(w.activity),
 		"GET /activity/changes": w.show(w.changes),
-		"GET /settings":         w.show(w.settings),
-		"POST /settings":        w.operate(changeSettings, "Saved", "/settings?done=saved"),
+		"GET /settings":         w.show(w.settingsPage("settings", "Settings")),
+		"POST /settings":        w.changeSetting,
+		"GET /settings/keep":    w.show(w.confirmKeep),
+		"GET /settings/place":   w.show(w.showPlace),
+		"GET /settings/more":    w.show(w.settingsPage("advanced", "Advanced")),
+		"GET /settings/phone":   w.show(w.phoneForm),
+		"POST /settings/phone":  w.orShowForm(w.do(w.addPhone, "/settings?done=phone"), w.phoneForm),
+		"POST /settings/mute":   w.do(w.removePhone, "/settings?done=saved"),
+		"GET /settings/off":     w.show(w.settingsPage("off", "Turn off coffer?")),
+		"POST /settings/off":    w.orShowForm(w.turnOff, w.settingsPage("off", "Turn off coffer?")),
+		"GET /photo/{id}":       w.photo,
 		"POST /notify":          w.do(w.testNotify, "/settings?done=told"),
 		"GET /folders/add":      w.show(w.chooseFolders),
 		"POST /folders/add":     w.operate(w.addFolders, "The folder will be backed up from now on", "/?done=folder"),

@@ -38,7 +38,7 @@ func readable() []string {
 }
 
 // writable are addresses that change something.
-var writable = []string{"/backup", "/pause", "/resume", "/eject", "/settings", "/notify", "/folders/add", "/folders/skip", "/folders/choose", "/folders/remove", "/flow/start", "/flow", "/flow/again", "/flow/leave", "/files", "/files/undo", "/files/back", "/dismiss", "/dismiss/folder", "/dismiss/cloud", "/logout"}
+var writable = []string{"/backup", "/pause", "/resume", "/eject", "/settings", "/settings/phone", "/settings/mute", "/settings/off", "/notify", "/folders/add", "/folders/skip", "/folders/choose", "/folders/remove", "/flow/start", "/flow", "/flow/again", "/flow/leave", "/files", "/files/undo", "/files/back", "/dismiss", "/dismiss/folder", "/dismiss/cloud", "/logout"}
 
 // TestHeaders: each answer tells the browser what it must not do. It never shows files from backups as pages.
 func TestHeaders(t *testing.T) {
@@ -152,7 +152,7 @@ func TestForms(t *testing.T) {
 	c := s.client(t)
 	for _, f := range []struct{ path, form, want string }{ // the new state contains want; after "!", it must not
 		{"/backup", "", "backup"}, {"/pause", "for=1h", "pause 1h0m0s"}, {"/resume", "", "resume"}, {"/eject", "target=Backup", "eject Backup"},
-		{"/settings", "name=when&value=at&time=12:30", `'12:30'`}, {"/settings", "name=when&value=change&time=12:30", `!'12:30'`}, {"/notify", "", "test"},
+		{"/settings", "name=when&value=12:30", `'12:30'`}, {"/settings", "name=when&value=change", `!'12:30'`}, {"/notify", "", "test"},
 		{"/folders/add", "path=" + s.dir + "/music&path=" + s.dir + "/films", "/films"}, {"/folders/add", "path=" + s.dir + "/films", "/films"}, {"/folders/remove", "folder=" + s.dir + "/music", "!/music"},
 		{"/folders/skip", "folder=~&patterns=*.iso%0D%0A%0D%0A+/a+b+", "['*.iso', '/a b']"},
 	} {

@@ -80,7 +80,8 @@ func (u *user) send(method, path string, form url.Values) *httptest.ResponseReco
 // follow follows redirects, and keeps the page.
 func (u *user) follow(answer *httptest.ResponseRecorder) *httptest.ResponseRecorder {
 	for answer.Code == http.StatusSeeOther {
-		answer = u.send("GET", answer.Header().Get("Location"), nil)
+		address, _, _ := strings.Cut(answer.Header().Get("Location"), "#")
+		answer = u.send("GET", address, nil)
 	}
 	u.page = html.UnescapeString(answer.Body.String())
 	return answer

@@ -130,7 +130,7 @@ func TestWindowsService(t *testing.T) {
 
 	w.shows(0, "Everything is backed up", "status")
 	page := w.openPage()
-	page("/", "keep it plugged in", "safe to remove") // the S3 endpoint uses the disk
+	page("/", "keep it plugged in", "safe to unplug") // the S3 endpoint uses the disk
 	page("/files?find=new.txt", "Post/2025/new.txt", "never saved")
 	page("/files/file?path="+url.QueryEscape(inHome+`Post\2025\new.txt`), "Dear Anna", "never saved")
 

@@ -80,10 +80,16 @@ function replaceView(main, next) {
   // The selector ":focus" would find nothing while another window has the focus.
   const focused = document.activeElement.matches("main *") && document.activeElement;
   announceChanges(main, next);
+
+  // Photos that have not changed stay, or they would be loaded again.
+  for (const old of main.querySelectorAll("[data-keep]")) {
+    next.querySelector(`[data-keep="${CSS.escape(old.dataset.keep)}"]`)?.replaceWith(old);
+  }
   main.replaceChildren(...next.childNodes);
   offerCopying();
   if (!focused) return;
-  const same = [...main.querySelectorAll("a, button, summary")].find((e) => e.isEqualNode(focused));
+  const same = document.getElementById(focused.id) ??
+    [...main.querySelectorAll("a, button, summary")].find((e) => e.isEqualNode(focused));
   if (same) same.focus({ preventScroll: true });
   else focusStart();
 }
@@ -91,7 +97,7 @@ function replaceView(main, next) {
 // announceChanges tells screen readers about the headlines and notices that are new in next. Running work is announced
 // only when it starts, because its figures change every second.
 function announceChanges(main, next) {
-  const statuses = (view) => [...view.querySelectorAll(".hero h1, .result h1, .notice")];
+  const statuses = (view) => [...view.querySelectorAll(".hero h1, .result h1, .notice, .step.done h3")];
   const identity = (e) => (e.closest("[data-state=busy]") ? "busy" : e.textContent);
   const known = new Set(statuses(main).map(identity));
   const news = statuses(next).filter((e) => !known.has(identity(e)));
@@ -193,6 +199,33 @@ function announceSlow() {
   });
 }
 announceSlow();
+
+// A form with data-instant is sent without leaving the page, so that the page keeps its scroll position and its focus.
+addEventListener("submit", async (e) => {
+  if (!e.target.matches("[data-instant]")) return;
+  e.preventDefault();
+  const body = new URLSearchParams(new FormData(e.target, e.submitter));
+  const reply = await ask(e.target.getAttribute("action"), { method: "POST", body });
+  if (new URL(reply.url).pathname !== location.pathname) return location.assign(reply.url);
+
+  const next = new DOMParser().parseFromString(policy.createHTML(await reply.text()), "text/html").getElementById("main");
+  if ("final" in next.dataset) {
+    ended = true; // the service stops now
+    document.body.replaceChildren(next);
+    return focusStart();
+  }
+
+  // After Undo, the focus goes to the setting that it has reverted.
+  if (e.submitter?.id === "undo") e.target.nextElementSibling.querySelector("button").focus({ preventScroll: true });
+  replaceView(document.getElementById("main"), next);
+  if (!reply.ok) return scrollTo(0, 0);
+  document.getElementById("announcer").textContent = "Saved";
+});
+
+// The overview leaves out a photo that has changed on this computer since its backup.
+const hideMissing = (image) => image.matches?.(".newest img") && (image.closest("li").hidden = true);
+addEventListener("error", (e) => hideMissing(e.target), true);
+for (const image of document.images) if (image.complete && image.currentSrc && !image.naturalWidth) hideMissing(image);
 
 // offerCopying shows the buttons that copy a command, which need this script.
 function offerCopying() {

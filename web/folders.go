@@ -1,0 +1,233 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"coffer/app"
+	"coffer/backup/change"
+	"coffer/internal/advice"
+	"coffer/internal/config"
+	"coffer/internal/human"
+	"coffer/internal/ignore"
+	"coffer/machine"
+	"coffer/machine/setup"
+)
+
+// sizeTime limits the time spent measuring folder sizes.
+const sizeTime = 2 * time.Second
+
+func removeFolder(r *http.Request, a *app.App, m *machine.Machine) error {
+	f, err := namedFolder(r, m.Settings)
+	if err != nil {
+		return err
+	}
+	return a.RemoveFolder(r.Context(), m, f.Name)
+}
+
+// subfolder is a folder that can be backed up or left out.
+type subfolder struct {
+	backupPath
+	Size  string
+	Saved bool // it is backed up already
+
+	// Pattern is the exclusion that its button adds or removes. It is empty if no button would work.
+	Pattern string
+}
+
+// measureSubfolders lists the visible folders in dir, and spends at most sizeTime on their sizes.
+func measureSubfolders(ctx context.Context, dir backupPath) ([]*subfolder, error) {
+	entries, err := os.ReadDir(dir.absolute())
+	ctx, cancel := context.WithTimeout(ctx, sizeTime)
+	defer cancel()
+
+	var all []*subfolder
+	var sizes sync.WaitGroup
+	for _, e := range entries {
+		if !e.IsDir() || strings.HasPrefix(e.Name(), ".") {
+			continue
+		}
+		path := filepath.Join(dir.absolute(), e.Name())
+		f := &subfolder{backupPath: dir.To(path)}
+		all = append(all, f)
+		sizes.Go(func() {
+			size, err := setup.Measure(ctx, config.Folder{Path: path})
+			f.Size = human.Size(size)
+			if err != nil || ctx.Err() != nil {
+				f.Size = "more than " + f.Size
+			}
+		})
+	}
+	sizes.Wait()
+	return all, err
+}
+
+// chooseFolders shows the subfolders that the user can add to the backups.
+func (w *Web) chooseFolders(r *http.Request) (page, error) {
+	dir, err := parseBackupPath(url.Values{"path": {cmp.Or(r.FormValue("path"), "~")}})
+	if err != nil {
+		return page{}, err
+	}
+
+	all, err := measureSubfolders(r.Context(), dir)
+	for _, f := range all {
+		f.Saved = slices.ContainsFunc(w.config.Machine().Settings.Folders, func(s config.Folder) bool {
+			_, in := config.Within(s.Path, f.absolute())
+			return in
+		})
+	}
+	return page{
+		Name:  "folders",
+		Title: "Add a folder",
+		Body:  map[string]any{"Crumbs": dir.Way(""), "Folders": all},
+	}, err
+}
+
+// addFolders adds the selected folders to the backups.
+func (w *Web) addFolders(r *http.Request, a *app.App, _ *machine.Machine) error {
+	if len(r.Form["path"]) == 0 {
+		return &pageError{http.StatusBadRequest, "No folder is selected.", advice.Say("Go back and tick at least one.")}
+	}
+
+	for _, path := range r.Form["path"] {
+		whole, err := config.Expand("/", path)
+		if err != nil {
+			return err
+		}
+		err = a.AddFolder(r.Context(), w.config.Machine(), []string{whole}, new(app.AddOptions))
+		if errors.Is(err, app.ErrAlreadyAdded) {
+			continue // the user has clicked twice
+		}
+		if err := w.reload(failure(err)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// leaveOut returns the operation that accepts that the path in the "path" form field is not backed up. See
+// [app.App.LeaveOut].
+func leaveOut(cloudOnly bool) operation {
+	return func(r *http.Request, a *app.App, m *machine.Machine) error {
+		if r.FormValue("path") == "" {
+			return &pageError{http.StatusBadRequest, "No folder is selected.", nil}
+		}
+		path, err := config.Expand("/", r.FormValue("path"))
+		if err != nil {
+			return err
+		}
+
+		_, err = a.LeaveOut(r.Context(), m, path, cloudOnly)
+		return err
+	}
+}
+
+// namedFolder returns the configured folder that the form selects.
+func namedFolder(r *http.Request, u *config.User) (config.Folder, error) {
+	i := slices.IndexFunc(u.Folders, func(f config.Folder) bool { return f.Name == r.FormValue("folder") })
+	if i < 0 {
+		return config.Folder{}, &pageError{http.StatusNotFound, "This folder is not backed up.", nil}
+	}
+	return u.Folders[i], nil
+}
+
+// skipForm shows a folder's exclude patterns or, after invalid input, what the user typed.
+func (w *Web) skipForm(r *http.Request) (page, error) {
+	f, err := namedFolder(r, w.config.Machine().Settings)
+	if err != nil {
+		return page{}, err
+	}
+	lines := cmp.Or(r.FormValue("patterns"), strings.Join(f.Exclude, "\n"))
+	body := map[string]any{"Folder": f.Name, "Lines": lines, "Rows": strings.Count(lines, "\n") + 5}
+	body["Alerted"] = slices.ContainsFunc(w.config.Machine().Alerts(), func(a change.Alert) bool { return a.Source == f.Name })
+	if f.OnDisk() {
+		body["Chooser"], err = listExclusions(r, f)
+	}
+	return page{Name: "skip", Title: plainName(f.Name), Body: body}, err
+}
+
+// exclusionChooser lists the subfolders of one directory in a source.
+type exclusionChooser struct {
+	Dir     backupPath
+	Crumbs  []backupPath
+	Folders []*subfolder
+	Unread  error
+}
+
+// listExclusions lists the subfolders of a directory inside source and marks which are excluded from backups. The
+// directory comes from the "path" form field and defaults to the root of source.
+func listExclusions(r *http.Request, source config.Folder) (*exclusionChooser, error) {
+	dir := backupPath{}.To(source.Path)
+	if r.FormValue("path") != "" {
+		var err error
+		if dir, err = parseBackupPath(r.Form); err != nil {
+			return nil, err
+		}
+	}
+	if _, inside := config.Within(source.Path, dir.absolute()); !inside {
+		return nil, errNoPage
+	}
+
+	c := &exclusionChooser{Dir: dir, Crumbs: dir.Way(source.Path)}
+	c.Folders, c.Unread = measureSubfolders(r.Context(), dir)
+	rules := ignore.Folder(source.Path, source.Exclude)
+	for _, f := range c.Folders {
+		relative, err := filepath.Rel(source.Path, f.absolute())
+		if err != nil {
+			return nil, err
+		}
+		relative = filepath.ToSlash(relative)
+		f.Saved = !rules.Excludes(relative, true)
+
+		// A pattern with a line break or invalid UTF-8 would not survive the form.
+		pattern := ignore.Subfolder(source.Path, relative)
+		if human.Line(pattern) == pattern && (f.Saved || slices.Contains(source.Exclude, pattern)) {
+			f.Pattern = pattern
+		}
+	}
+	return c, nil
+}
+
+// skipSubfolder excludes a subfolder from backups or includes it again, and redirects back to the subfolder list. The
+// "exclude" form field holds an exclude pattern to add, and the "include" field a pattern to remove.
+func (w *Web) skipSubfolder(rw http.ResponseWriter, r *http.Request) error {
+	change := func(r *http.Request, a *app.App, m *machine.Machine) error {
+		f, err := namedFolder(r, m.Settings)
+		if err != nil {
+			return err
+		}
+
+		undo := r.FormValue("exclude") == ""
+		pattern := cmp.Or(r.FormValue("exclude"), r.FormValue("include"))
+		_, err = a.ChangeSkipped(r.Context(), m, []string{pattern}, f.Name, undo)
+		return err
+	}
+
+	chooser := link("/folders/skip", "folder", r.FormValue("folder"), "path", r.FormValue("path"), "done", "saved")
+	return w.operate(change, "Saved", chooser)(rw, r)
+}
+
+// skip replaces a folder's exclude patterns with the lines of the "patterns" form field.
+func skip(r *http.Request, a *app.App, m *machine.Machine) error {
+	f, err := namedFolder(r, m.Settings)
+	if err != nil {
+		return err
+	}
+
+	var patterns []string
+	for line := range strings.Lines(r.FormValue("patterns")) {
+		if line = strings.TrimSpace(line); line != "" {
+			patterns = append(patterns, line)
+		}
+	}
+	return a.ReplaceSkipped(r.Context(), m, patterns, f.Name)
+}

@@ -1,0 +1,43 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"go.uber.org/zap"
+
+	"coffer/daemon"
+	"coffer/internal/advice"
+	"coffer/service"
+)
+
+// turnOff does what "coffer off" does. The service cannot answer once it has stopped, so here the key is removed first.
+func (w *Web) turnOff(rw http.ResponseWriter, r *http.Request) error {
+	if err := w.mayChangeAlerts(); err != nil {
+		return err
+	}
+	if r.PostFormValue("sure") == "" {
+		return &pageError{http.StatusBadRequest, "Nothing was changed.", advice.Say("Tick the box to turn coffer off.")}
+	}
+
+	// Running work would write its state again while the service stops.
+	st := w.config.Status()
+	if slices.ContainsFunc(st.Targets, func(t daemon.TargetStatus) bool { return t.Busy }) {
+		return &pageError{http.StatusConflict, "coffer is still working on your backups.", advice.Say("Try again when it has finished.")}
+	}
+
+	m := w.config.Machine()
+	w.alertOwner("coffer was turned off")
+	if err := m.Off(); err != nil {
+		return err
+	}
+	w.access.render(rw, http.StatusOK, "frame.html", framed{Page: page{Name: "ended", Title: "coffer is off", Body: st}, URL: r.URL})
+
+	go func() {
+		if err := service.StopSelf(context.WithoutCancel(r.Context()), m.Settings); err != nil {
+			w.log.Warn("web: stopping the service", zap.Error(err))
+		}
+	}()
+	return nil
+}

@@ -1,0 +1,164 @@
+package web
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"coffer/backup/change"
+	"coffer/daemon"
+	"coffer/internal/action"
+	"coffer/internal/advice"
+	"coffer/internal/human"
+	"coffer/internal/problem"
+)
+
+// remedy is the advice for a problem, laid out as numbered steps. The button of the first step that has one is the
+// page's primary button.
+type remedy struct {
+	Steps  []step
+	Asides advice.Hint // alternatives and cautions, which are not numbered
+}
+
+// step is one numbered instruction.
+type step struct {
+	Title, Text string
+	Button      *button
+}
+
+// remedyFor lays out the advice for p. The most common causes have steps of their own, because a hint that the service
+// has read from its state file has lost its actions, and would show terminal commands.
+func (w *Web) remedyFor(p problem.Problem) (r remedy) {
+	retry := step{Title: "Try again", Text: "coffer also tries again by itself.", Button: &button{Text: "Try again", Post: "/backup"}}
+	switch {
+	case p.Kind == problem.Sheet:
+		r.Steps = []step{
+			{"Print the sheet", "You need it to get your files back on a new computer.", w.flowNamed("key print")},
+			{Title: "Keep it somewhere safe", Text: "Put it away from this computer, with your important papers."},
+		}
+	case p.Cause == problem.CauseAccess:
+		r.Steps = []step{
+			{"Enter a new access key", "You can create one on the website of your storage provider.", w.flowNamed("target edit")},
+			{Title: "Wait for the next backup", Text: "It starts by itself."},
+		}
+	case p.Cause == problem.CauseFull:
+		r.Steps = []step{
+			{"Make room", "See what takes the space, and choose what to give up. Nothing is deleted without asking.", w.flowNamed("room")},
+			{Title: "Wait for the next backup", Text: "It starts by itself, and saves what did not fit."},
+		}
+		r.Asides = advice.Do("Do you have a larger disk?", action.MoveTarget)
+	case p.Cause == problem.CauseMissing:
+		r.Steps = []step{{"Get the folder back", "If it is on another disk, plug that disk in instead.",
+			&button{Text: "Get it back", Link: filesLink(p.Folder)}}}
+		r.Asides = advice.Do("Do you no longer need it?", action.RemoveFolder)
+	case p.Kind == problem.Unreadable:
+		r.Steps = []step{
+			{"See which files they are", "Close the programs that use them, make them readable, or leave them out.",
+				&button{Text: "See which", Link: "/activity"}},
+			retry,
+		}
+	default:
+		r = w.remedyFrom(p.Hint)
+		retries := []problem.Kind{problem.Late, problem.Failing, problem.CommandFailed, problem.Busy, problem.NewerFormat}
+		offered := slices.ContainsFunc(r.Steps, func(s step) bool { return s.Button != nil && s.Button.Post == "/backup" })
+		if slices.Contains(retries, p.Kind) && !offered && !strings.HasPrefix(p.ID, "away") {
+			r.Steps = append(r.Steps, retry)
+		}
+	}
+	return r
+}
+
+// remedyFrom numbers the steps of a hint, except for later ones that apply only under a condition.
+func (w *Web) remedyFrom(hint advice.Hint) (r remedy) {
+	for i, s := range hint {
+		conditional := strings.HasPrefix(s.Text, "If ") || strings.HasPrefix(s.Text, "Or ") || strings.HasSuffix(s.Text, "?")
+		switch {
+		case conditional && i > 0:
+			r.Asides = append(r.Asides, s)
+		case s.Action.IsZero():
+			r.Steps = append(r.Steps, step{Text: s.Text})
+		default:
+			b := w.buttonFor(s.Action)
+			r.Steps = append(r.Steps, step{Text: cmp.Or(s.Text, b.Text), Button: &b})
+		}
+	}
+	return r
+}
+
+// Suggested returns the index of the step with the primary button, or -1.
+func (r remedy) Suggested() int {
+	return slices.IndexFunc(r.Steps, func(s step) bool { return s.Button != nil })
+}
+
+// homePrefix matches the "~/" with which a path below the home folder begins.
+var homePrefix = regexp.MustCompile(`(^|\s)~/`)
+
+var plainWords = strings.NewReplacer(" ~ ", " "+homeName+" ", "this machine", "this computer", "This machine", "This computer")
+
+// plain formats a sentence that the web UI shares with the CLI, so that folders go by their names.
+func plain(text string) string {
+	return human.Printable(plainWords.Replace(homePrefix.ReplaceAllString(text, "$1")))
+}
+
+// attack is the view of the open ransomware alerts.
+type attack struct {
+	Alerts    []change.Alert
+	Files     int
+	Before    time.Time             // of the oldest backup that the alerts go back to
+	Disks     bool                  // some backups are on a removable disk
+	Connected []daemon.TargetStatus // the disks that are still plugged in
+	Bars      []column              // the latest backups of the first alert's folder, oldest first
+}
+
+// column is a rectangle of a chart, in the units of its SVG element.
+type column struct {
+	X, Y, Height float64
+	Marked       bool
+}
+
+func (w *Web) attackOf(alerts []change.Alert, st daemon.Status) *attack {
+	if len(alerts) == 0 {
+		return nil
+	}
+
+	a := &attack{Alerts: alerts, Before: alerts[0].Before.Time, Bars: changesChart(alerts[0], w.config.Activity())}
+	for _, alert := range alerts {
+		a.Files += alert.Files
+		if alert.Before.Time.Before(a.Before) {
+			a.Before = alert.Before.Time
+		}
+	}
+	for _, t := range st.Targets {
+		a.Disks = a.Disks || isDisk(t)
+		if isDisk(t) && t.Here {
+			a.Connected = append(a.Connected, t)
+		}
+	}
+	return a
+}
+
+// changesChart draws how many files each of the latest backups has saved, and marks those since the attack began. It
+// returns nil if there are too few for a chart. events must be sorted with the newest first.
+func changesChart(alert change.Alert, events []daemon.Event) (bars []column) {
+	const fewest, most, right, pitch, floor, tallest = 6, 27, 290, 11, 132, 104
+
+	var counts []float64
+	for _, e := range events {
+		if e.Kind != daemon.Saved || e.Folder != alert.Source || e.Report == nil || len(bars) == most {
+			continue
+		}
+		counts = append(counts, float64(e.Report.New+e.Report.Changed))
+		bars = append(bars, column{X: float64(right - pitch*len(bars)), Marked: !e.Time.Before(alert.Time)})
+	}
+	if len(bars) < fewest {
+		return nil
+	}
+
+	for i, n := range counts {
+		bars[i].Height = max(4, tallest*n/max(1, slices.Max(counts)))
+		bars[i].Y = floor - bars[i].Height
+	}
+	return bars
+}
