@@ -46,6 +46,12 @@ func (r *backupRecord) after(other backupRecord) bool {
 	if r.Clock != nil && other.Clock != nil {
 		return *r.Clock > *other.Clock
 	}
+
+	// A date in the future is from before the clock was set back.
+	now := time.Now()
+	if r.Saved.After(now) != other.Saved.After(now) && !r.Saved.IsZero() && !other.Saved.IsZero() {
+		return other.Saved.After(now)
+	}
 	return r.Saved.After(other.Saved)
 }
 
