@@ -73,11 +73,11 @@ func TestFlowsInService(t *testing.T) {
 	inBubble(t, "root", func(t *testing.T) {
 		w, u := s.serveFlows(t, 0, offers...)
 		u.get("/settings")
-		u.sees("<code>sudo coffer target add</code>", `!name="flow"`)
+		u.sees(">sudo coffer target add</code>", `!name="flow"`)
 		if status := u.start("key print"); status != http.StatusForbidden || w.wizard.current() != nil {
 			t.Errorf("root's flow: %d", status)
 		}
-		u.sees("<code>sudo coffer key print</code>")
+		u.sees(">sudo coffer key print</code>")
 	})
 
 	inBubble(t, "old session", func(t *testing.T) {
@@ -210,25 +210,25 @@ func TestHintsGetButtons(t *testing.T) {
 		hint advice.Hint
 		want []string
 	}{
-		{advice.Do("Print it", action.PrintSheet), []string{"Print it: ", `value="key print"`, "!<code>"}},
-		{advice.Do("", action.EditTarget.For("my bucket")), []string{`value="target edit"`, "!<code>"}},
+		{advice.Do("Print it", action.PrintSheet), []string{"Print it: ", `value="key print"`, "!<code"}},
+		{advice.Do("", action.EditTarget.For("my bucket")), []string{`value="target edit"`, "!<code"}},
 		{
 			advice.Do("Was it you?", action.TrySheet).Do("If not", action.ReplaceKey).Say("Then call Ben."),
-			[]string{`value="key try"`, "<code>coffer key replace</code>", "Then call Ben."},
+			[]string{`value="key try"`, ">coffer key replace</code>", "Then call Ben."},
 		},
-		{advice.Do("", action.Restore.For("~/a b")), []string{`/files?path=~%2Fa+b"`, "!<code>"}},
+		{advice.Do("", action.Restore.For("~/a b")), []string{`/files?path=~%2Fa+b"`, "!<code"}},
 		{advice.Do("", action.RestoreExact.For("~/a", "0123456789")), []string{"/files/back?backup=0123456789&mode=exact&path=~%2Fa"}},
 		{advice.Do("", action.RestoreMissing.For("~/a", "0123456789")), []string{"/files/back?backup=0123456789&mode=missing&path=~%2Fa"}},
 		{advice.Do("", action.AddFolder.For("/mnt/nas")), []string{`/folders/add" name="path" value="/mnt/nas"`}},
 
 		// The user has to fill in the path.
-		{advice.Do("", action.RestoreBackup.For("PATH", "01234567")), []string{"<code>coffer restore PATH --at 01234567</code>"}},
+		{advice.Do("", action.RestoreBackup.For("PATH", "01234567")), []string{">coffer restore PATH --at 01234567</code>"}},
 
 		// A button would ignore the option.
-		{advice.Do("", action.Restore.For("/a").With(action.From("old"))), []string{"<code>coffer restore /a --from old</code>"}},
+		{advice.Do("", action.Restore.For("/a").With(action.From("old"))), []string{">coffer restore /a --from old</code>"}},
 
 		// Words never become a button, even if a file name looks like advice.
-		{advice.Say("Print it: coffer key print"), []string{"!<button", "!<code>"}},
+		{advice.Say("Print it: coffer key print"), []string{"!<button", "!<code"}},
 	} {
 		s.standIn.status.Problems = problem.List{{Severity: problem.Warning, Text: "The sheet is old.", Hint: c.hint}}
 		_, u := s.serveFlows(t, ordinaryUser, offers...)
@@ -289,7 +289,7 @@ func TestFollowUps(t *testing.T) {
 			f.Tell(ask.Message{Tone: ask.Warning, Text: "A folder is not back."})
 			return nil
 		}})
-		u.sees(`value="target add"`, "!<code>")
+		u.sees(`value="target add"`, "!<code")
 		return u
 	}
 

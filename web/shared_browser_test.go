@@ -42,8 +42,10 @@ func TestShareAndMoveInChromium(t *testing.T) {
 	p.sees("", "Everything is backed up")
 
 	p.chooses("Settings")
-	p.wait(`document.readyState === "complete" && document.body.innerText.includes("Move to a new disk")`)
-	p.chooses("Move to a new disk")
+	p.sees("", "Add another place")
+	p.chooses("Family")
+	p.sees("", "Move to a new disk")
+	p.chooses("Move")
 	p.sees("3-where", "Where should the backups go?")
 	p.wait(`![...document.querySelectorAll("button")].some((b) => b.innerText.includes("Family"))`)
 	p.chooses("Bigger")
