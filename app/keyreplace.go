@@ -158,7 +158,10 @@ func (a *App) newKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyOptio
 	if hadPaper {
 		steps = advice.Say(`Write "old" on the old paper, and keep both: the old one opens your older backups.`)
 	}
-	steps = steps.Do("The older backups are kept. To delete them when the new ones are complete", action.ForgetOldKey)
+
+	// A key is often replaced after an attack, when the older backups may have the only intact copies. Deleting them is
+	// therefore not a suggestion.
+	steps = steps.Say("The older backups are kept.")
 	incomplete := a.syncKeyToTargets(ctx, m, "Your new key is ready.", steps...)
 	return errors.Join(incomplete, a.storeCardOrRecovery(ctx, &f.Password, m), a.noteOldVote(m))
 }
