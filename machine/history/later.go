@@ -355,6 +355,7 @@ func (s *survey) fitLater(disk, bytes int64) {
 		Kind: report.NotWritten,
 		Text: fmt.Sprintf("There was no room for the later versions of %s, such as %s. They are still in the backups.",
 			human.Count(len(left), "file"), first),
-		Hint: advice.Do("List its versions", action.Find.For(first).With(s.h.Options()...)),
+		Hint: advice.Say("Free some space, and repeat this.").
+			Do("Or list its versions", action.Find.For(first).With(s.h.Options()...)),
 	})
 }

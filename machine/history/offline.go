@@ -32,6 +32,20 @@ func fillFromCache(ctx context.Context, targets []*machine.Target, f From, found
 	}
 }
 
+// offlineError returns the error of the unreachable target that has the snapshot f.Until according to the local cache, or
+// nil. errs has the error of each target.
+func offlineError(ctx context.Context, targets []*machine.Target, f From, errs []error) error {
+	for i, t := range targets {
+		if f.Until == "" || !errors.Is(errs[i], upstream.ErrUnavailable) {
+			continue
+		}
+		if l, err := cachedListing(ctx, t, f.Host); err == nil && l.dropAfter(f.Until) == nil {
+			return errs[i]
+		}
+	}
+	return nil
+}
+
 // cachedListing lists t's snapshots from the local cache, without contacting it.
 func cachedListing(ctx context.Context, t *machine.Target, host string) (*Listing, error) {
 	repos, err := t.Repositories().Cached()
