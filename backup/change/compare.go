@@ -125,6 +125,9 @@ func (c *comparison) walk(ctx context.Context, at place, old, fresh *tree.Entry)
 		if after != nil && after.Flags&tree.Missing != 0 {
 			continue
 		}
+		if asFile(before) != nil && asFile(after) != nil && c.outdated(at, after) {
+			continue
+		}
 		c.compareFiles(dir, asFile(before), asFile(after))
 		if !isDir(before) && !isDir(after) {
 			continue
@@ -143,6 +146,16 @@ func (c *comparison) walk(ctx context.Context, at place, old, fresh *tree.Entry)
 		c.dirs = append(c.dirs, dir)
 	}
 	return nil
+}
+
+// outdated reports whether the newer snapshot had no room for the file e, and carries over a version from before the older
+// snapshot, which is on another target. After a rewind, that version would look like a new attack.
+func (c *comparison) outdated(dir place, e *tree.Entry) bool {
+	if !c.fresh.NoRoom {
+		return false
+	}
+	u, unread := c.fresh.UnreadAt(tree.Join(dir.path, e.Name))
+	return unread && !u.Order.IsZero() && u.Order.Before(c.old.Order())
 }
 
 func (c *comparison) identical(old, fresh *tree.Entry) bool {
