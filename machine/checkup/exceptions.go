@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -20,16 +19,24 @@ import (
 func missingDisks(m *machine.Machine) (found problem.List) {
 	for _, f := range m.Settings.Folders {
 		for _, path := range m.MissingDisks(f) {
+			name := config.FolderName(path)
 			p := problem.Problem{
 				ID:     fmt.Sprintf("%s:%s", problem.MissingDisk, path),
 				Kind:   problem.MissingDisk,
 				Folder: f.Name,
-				Hint:   report.MissingDiskHint(config.FolderName(path)),
+				Hint:   missingDiskHint(name),
 			}
-			found = append(found, p.WithReason(config.FolderName(path)+" is not backed up", "its disk is not mounted"))
+			found = append(found, p.WithReason(name+" is not backed up", "its disk is not mounted"))
 		}
 	}
 	return found
+}
+
+// missingDiskHint puts the restore before giving up the disk, after which the backups of its files expire.
+func missingDiskHint(name string) advice.Hint {
+	return advice.Say("Plug in, mount or unlock the disk.").
+		Do("If it is gone, put its files in its place", action.Restore.For(name)).
+		Do("Then stop waiting for it", action.GiveUpDisk.For(name))
 }
 
 // unrestored reports the backups of a previous machine that the user has neither restored nor declined.
