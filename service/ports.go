@@ -115,6 +115,9 @@ func listenOn(address string) func(context.Context) ([]net.Listener, error) {
 // onLoopback returns a function that listens on both 127.0.0.1 and ::1, at the port in address. A browser may resolve
 // "localhost" to either IP address, so leaving one free would let another program intercept the user's login.
 func onLoopback(address string) func(context.Context) ([]net.Listener, error) {
+	if _, simulated := env.As[Env](); simulated {
+		return listenOn(address)
+	}
 	return func(ctx context.Context) ([]net.Listener, error) {
 		_, port, err := net.SplitHostPort(address)
 		if err != nil {

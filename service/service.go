@@ -60,7 +60,7 @@ type service struct {
 	mistake error // in the settings file
 }
 
-// Env replaces the control socket, the metrics port and the log in simulations, which run without systemd. See
+// Env replaces the control socket, the ports and the log in simulations, which run without systemd. See
 // package env.
 type Env interface {
 	Listen(address string) (net.Listener, error)
@@ -69,9 +69,11 @@ type Env interface {
 	SettingsInterval() time.Duration // between two checks whether the settings have changed
 }
 
-// Run runs the service with the given configuration file until ctx is done. Unlike [Main], it does not handle signals,
-// and has no web UI.
-func Run(ctx context.Context, file string) error { return runUntilStopped(ctx, file, nil, nil) }
+// Run runs the service with the given configuration file until ctx is done. Unlike [Main], it does not handle signals.
+// It has no web UI if newPage is nil.
+func Run(ctx context.Context, file string, newPage NewPage) error {
+	return runUntilStopped(ctx, file, nil, newPage)
+}
 
 // runUntilStopped runs the service until it is stopped or fails. After [service.relocate], it opens the service again.
 func runUntilStopped(ctx context.Context, file string, hup <-chan os.Signal, newPage NewPage) error {

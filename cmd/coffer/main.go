@@ -85,7 +85,9 @@ func (a *cli) execute(ctx context.Context, args []string) int {
 			return refuseJSON(cmd.CommandPath())
 		}
 		a.owesJSON = a.json
-		a.Interactive = !a.json && isTerminal(a.in) && isTerminal(a.err)
+
+		// A test that has replaced the front end answers without a terminal.
+		a.Interactive = !a.json && (a.Interactive || (isTerminal(a.in) && isTerminal(a.err)))
 
 		// cobra checks this only later, and would not report it as wrong usage.
 		if err := cmd.ValidateFlagGroups(); err != nil {

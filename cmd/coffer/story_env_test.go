@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -35,6 +36,7 @@ var _ interface {
 	config.Env
 	daemon.Env
 	disk.Env
+	disk.RoomEnv
 	notify.Env
 	open.Env
 	osfs.Env
@@ -52,6 +54,9 @@ type simulation struct {
 	writing sync.Mutex
 
 	capacity sync.Map // the bytes of packs that fit on a disk, by its name; absent: unlimited
+
+	// homeSize is the number of bytes that fit in the user's folders, not counting the disk mounted at card; 0: unlimited.
+	homeSize atomic.Int64
 
 	mu        sync.Mutex
 	booted    time.Time
@@ -144,7 +149,7 @@ func (s *simulation) Disks() []disk.Disk {
 	defer s.mu.Unlock()
 
 	var all []disk.Disk
-	for _, name := range diskNames {
+	for _, name := range slices.Sorted(maps.Keys(s.plugged)) {
 		if s.plugged[name] {
 			mountPoint := filepath.Join(s.media, name)
 			all = append(all, disk.Disk{UUID: name, Label: name, Path: mountPoint, External: true, Free: 1 << 40, Size: 1 << 41})
@@ -307,7 +312,7 @@ func (l *pipeListener) Close() error {
 	return nil
 }
 
-func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "pipe", Name: "pipe"} }
+func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 80} }
 
 // simulatedBackend is the backend on a disk. It has the fake clock, can be full, and can kill a command at a write. On
 // the share, it can hang.

@@ -433,11 +433,11 @@ func (w *world) closestStates(saved floors, gaps []report.Gap, folders []string,
 }
 
 // shellWord matches one argument of a command, which may be in single quotes.
-var shellWord = regexp.MustCompile(`'[^']*'|\S+`)
+var shellWord = regexp.MustCompile(`'[^']*'|"[^"]*"|\S+`)
 
 func splitCommand(command string) (args []string) {
 	for _, word := range shellWord.FindAllString(command, -1) {
-		args = append(args, strings.Trim(word, "'"))
+		args = append(args, strings.Trim(word, `'"`))
 	}
 	return args
 }

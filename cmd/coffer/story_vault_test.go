@@ -61,6 +61,9 @@ func verbNamed(name string) func(w *world, n int) {
 	if verb := sharingVerbs[name]; verb != nil {
 		return verb
 	}
+	if verb := adviceVerbs[name]; verb != nil {
+		return verb
+	}
 	if name == fillVerb {
 		return (*world).fillDisk
 	}

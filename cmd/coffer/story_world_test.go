@@ -49,6 +49,7 @@ var diskNames = []string{"d0", "d1"}
 // world is the life of one user. Only the goroutine of the story uses it.
 type world struct {
 	record
+	follower     *follower // nil, except in the stories about advice
 	sim          *simulation
 	root         string // contains all files of the story
 	heirsProgram string
@@ -233,7 +234,7 @@ func (w *world) startService() {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	file := w.pc.settingsFile()
-	go func() { ended <- service.Run(ctx, file) }()
+	go func() { ended <- service.Run(ctx, file, newStoryPage) }()
 
 	w.serviceRuns = true
 	w.stopService = func() {
@@ -280,6 +281,12 @@ func (w *world) coffer(args ...string) reply {
 
 	var stdout, stderr bytes.Buffer
 	a := newCLI(nothing, &stdout, &stderr)
+	if f := w.follower; f != nil {
+		f.screen.Reset()
+		a.out, a.err = io.MultiWriter(&stdout, &f.screen), io.MultiWriter(&stderr, &f.screen)
+		a.Interactive = true
+		a.Frontend = &keyboard{Frontend: a.Frontend, w: w}
+	}
 	status := a.execute(ctx, args)
 	w.commands++
 

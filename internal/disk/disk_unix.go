@@ -11,8 +11,19 @@ import (
 	"coffer/internal/env"
 )
 
+// RoomEnv replaces [Room] in a simulation. A size of 0 selects the real disk.
+type RoomEnv interface {
+	Room(path string) (free, size int64)
+}
+
 // Room returns how many bytes the caller may write to the disk at path, and the size of the disk.
 func Room(path string) (free, size int64, err error) {
+	if e, simulated := env.As[RoomEnv](); simulated {
+		if free, size := e.Room(path); size > 0 {
+			return free, size, nil
+		}
+	}
+
 	var st unix.Statfs_t
 	err = unix.Statfs(path, &st)
 	return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), err
