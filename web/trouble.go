@@ -74,8 +74,9 @@ func (w *Web) remedyFor(p problem.Problem) (r remedy) {
 func (w *Web) remedyFrom(hint advice.Hint) (r remedy) {
 	for i, s := range hint {
 		conditional := strings.HasPrefix(s.Text, "If ") || strings.HasPrefix(s.Text, "Or ") || strings.HasSuffix(s.Text, "?")
+		continuesAside := len(r.Asides) > 0 && strings.HasPrefix(s.Text, "Then ")
 		switch {
-		case conditional && i > 0:
+		case (conditional && i > 0) || continuesAside:
 			r.Asides = append(r.Asides, s)
 		case s.Action.IsZero():
 			r.Steps = append(r.Steps, step{Text: s.Text})
