@@ -166,7 +166,7 @@ func (w *world) doChore(line, read string) bool {
 		w.swapPart(card)
 		return true
 
-	case asksForTarget.MatchString(line):
+	case asksForTarget.MatchString(line) && !strings.Contains(line, "only when"):
 		// The user takes the disk that was named last. Without a name, they need one only if none is connected.
 		var chosen *drive
 		for _, d := range w.targets() {

@@ -108,7 +108,7 @@ func (t *storyTab) click(n *html.Node) {
 		unchecked := slices.Contains([]string{"checkbox", "radio"}, attribute(field, "type")) && !hasAttribute(field, "checked")
 		isInput := field.Data == "input" && !unchecked && t.formOf(field) == form
 		value := attribute(field, "value")
-		if isInput && hasClass(field, "code") && len(t.copied) > 0 {
+		if isInput && value == "" && len(t.copied) > 0 {
 			value, t.copied = t.copied[0], t.copied[1:]
 		}
 		if (field == n || isInput) && hasAttribute(field, "name") {
@@ -180,15 +180,15 @@ func (w *world) followPages(good bool) (acted bool) {
 		fmt.Fprintf(w.transcript, "page %s\n%s\n", strings.TrimPrefix(t.at.RequestURI(), overview), textOf(t.main))
 
 		// The simulation has no disks that the system could eject.
-		next := t.suggestion()
-		if next != nil && strings.HasPrefix(textOf(next), "Eject") {
+		if strings.Contains(textOf(t.main), "is still connected") {
 			for _, d := range w.targets() {
 				w.plug(d, false)
 			}
 			w.sleep(10 * time.Second)
 			t.reload()
-			next = t.suggestion()
 		}
+
+		next := t.suggestion()
 		if clicks == 0 && good {
 			next = firstElement(t.main, func(n *html.Node) bool { return n.Data == "a" && strings.HasPrefix(textOf(n), "Review") })
 		}
