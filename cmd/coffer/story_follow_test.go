@@ -134,6 +134,10 @@ func (w *world) act(do func()) {
 	alerts := len(w.open(w.pc).Alerts())
 	do()
 	m := w.open(w.pc)
+	if w.pc.unread[card] && !w.follower.cardGone && len(w.readFiles(w.pc.home, card)) > 0 {
+		w.complain("advice fills the mount point of an unplugged disk", "%s", card)
+	}
+
 	w.touched(docs)
 	w.touched(pics)
 	w.readTargets()
@@ -221,10 +225,14 @@ func (w *world) judgeShortage(text string) {
 		}
 	}
 
-	const margin = 512 << 10
-	room := w.sim.homeSize.Load() - homeBytes() - margin
+	// Later work has to leave a safety margin. The ciphertext of one source cannot make room for another, so it counts only
+	// with the size of its original.
+	room := w.sim.homeSize.Load() - homeBytes()
+	if strings.Contains(text, "later versions") {
+		room -= 512 << 10
+	}
 	for v := range spare {
-		room += inBlocks(int64(len(f.versions[v].data)))
+		room += min(inBlocks(int64(len(f.versions[v].data))), workSize)
 	}
 	for v := range needed {
 		room -= inBlocks(int64(len(f.versions[v].data)))
