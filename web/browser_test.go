@@ -62,13 +62,13 @@ func (b *tab) fits(l look, name string) {
 		const menus = [...document.querySelectorAll(".menu")];
 		menus.forEach((m) => { m.open = true });
 		const outside = (e) => { const at = e.getBoundingClientRect(); return at.right > innerWidth + 1 || at.left < -1 };
-		const wide = [...document.querySelectorAll("body *")].filter((e) => outside(e) && !e.closest("pre, .versions, .skip, .sr, .out"));
+		const wide = [...document.querySelectorAll("body *")].filter((e) => outside(e) && !e.closest("pre, .versions, .skip, .ring, .sr, .out"));
 		menus.forEach((m) => { m.open = false });
 		wide.map((e) => e.tagName + "." + e.className).slice(0, 3).join(" ");
 	}`); wide != "" {
 		b.t.Errorf("%s: wider than the window: %s", name, wide)
 	}
-	if unnamed := eval[int](b, `[...document.querySelectorAll("a, button, input:not([type=hidden]), select, textarea")].filter((e) => !(e.textContent.trim() || e.ariaLabel || e.labels && e.labels.length)).length`); unnamed > 0 {
+	if unnamed := eval[int](b, `[...document.querySelectorAll("a, button, input:not([type=hidden]), select, textarea")].filter((e) => !(e.textContent.trim() || e.querySelector("img")?.alt || e.ariaLabel || e.labels && e.labels.length)).length`); unnamed > 0 {
 		b.t.Errorf("%s: %d controls have no name", name, unnamed)
 	}
 	b.shot(name)

@@ -16,7 +16,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
+
 	"coffer/app"
+	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/internal/disk"
 	"coffer/keyring"
@@ -25,6 +28,8 @@ import (
 	"coffer/machine/sheet"
 	"coffer/seal"
 	"coffer/service"
+	"coffer/test/need"
+	"coffer/test/testaxe"
 	"coffer/test/testfiles"
 	"coffer/test/testuser"
 )
@@ -250,4 +255,41 @@ func TestPreview(t *testing.T) {
 			testfiles.Must(t, os.WriteFile(file, []byte(f.NewLoginURL()+"\n"), 0o600))
 		}
 	}
+}
+
+// TestFamily follows the overview of a real service from safety through a ransomware attack, in which the first step
+// completes itself when the disk is gone.
+func TestFamily(t *testing.T) {
+	need.Slow(t)
+	need.Disks(t)
+	b := newTab(t)
+	b.expectErrors() // the browser complains when the service ends
+	testuser.LockDisks(t)
+	f := newFamily(t)
+	check := func(name string) {
+		t.Helper()
+		for _, l := range []look{{"light", 1280}, {"dark", 375}} {
+			b.fits(l, "family-"+name)
+			testaxe.Check(t, name, b.value)
+		}
+	}
+
+	b.do(chromedp.Navigate(f.NewLoginURL()))
+	b.reads("Everything is backed up")
+	b.reads("Letter to school.docx")
+	b.wait(`[...document.querySelectorAll(".newest img")].filter((image) => image.naturalWidth).length === 6`)
+	check("overview")
+
+	f.config.Pause(0) // a backup must not see a file halfway through its change
+	encryptAll(t, f.home(""), "Documents/Bills/*/*")
+	f.config.Resume()
+	_, err := f.config.Backup(t.Context(), daemon.BackupRequest{}, func(daemon.Event) {})
+	testfiles.Must(t, err)
+	b.reads("Elements is still connected")
+	b.wait(`document.querySelector("main .primary").innerText === "Eject Elements"`)
+	check("ransomware")
+
+	f.unplug()
+	b.wait(`document.querySelector(".step.done") && document.querySelector("main .primary").innerText === "It’s clean, continue"`)
+	check("ransomware-unplugged")
 }
