@@ -237,6 +237,10 @@ bench-retention: ## the space and time that 30 days of hourly snapshots cost (AR
 	@.ci/need sqlite3
 	go run ./test/bench/retention $(ARGS)
 
+.PHONY: bench-web
+bench-web: ## the time for the web UI's pages with 200,000 files and 720 snapshots (ARGS="-web.keep DIR" reuses the history)
+	go test -timeout 0 -run '^$$' -bench Pages -benchtime 3s ./web -args $(ARGS)
+
 .PHONY: bench-s3
 bench-s3: ## the S3 endpoint against rclone serve s3 over crypt, both over MinIO
 	go test ./proxy -run '^$$' -bench MillionKeys -benchtime 1x | grep -E '^ratio|^---|^ok|FAIL'

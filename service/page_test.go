@@ -195,7 +195,7 @@ func TestUnpluggedNames(t *testing.T) {
 	p.until("answer", func(daemonStatus) bool { return true })
 	v := p.visit("")
 	v.get("/files", "Recipes")
-	v.get("/files?path=~/docs/Recipes", `This version is on "disk".`)
+	v.get("/files?path=~/docs/Recipes", "putting files back need “disk”.")
 	v.get("/files?find=cake", "2 versions")
 	v.get("/files?find=bread", "Deleted")
 	const cake = "/files/file?path=~/docs/Recipes/cake.md"

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"path"
 	"slices"
@@ -11,7 +12,6 @@ import (
 	"time"
 
 	"coffer/backup/change"
-	"coffer/backup/choose"
 	"coffer/backup/snapshot"
 	"coffer/daemon"
 	"coffer/internal/human"
@@ -19,11 +19,9 @@ import (
 )
 
 const (
-	maxFound    = 200
-	pageSize    = 300 // items of a folder
-	maxPutBack  = 200 // items that "Put back all" picks; more of them are restored as the folder's missing files
-	maxBranches = 30  // of a folder in the tree
-	maxDepth    = 4   // of the tree
+	maxFound   = 200
+	pageSize   = 200 // items of a folder
+	maxPutBack = 200 // items that "Put back all" picks; more of them are restored as the folder's missing files
 )
 
 // item is an entry of a folder.
@@ -140,15 +138,17 @@ func (i item) group() group {
 }
 
 // itemsOf returns the entries of f, which is the folder p, sorted by group and then by name regardless of case.
-func (p backupPath) itemsOf(f history.Folder) []item {
+func (p backupPath) itemsOf(f history.Folder) []*item {
 	type sortable struct {
 		*item
 		group group
 		name  string
 	}
+	items := make([]item, len(f.Entries))
 	all := make([]sortable, len(f.Entries))
 	for n, e := range f.Entries {
-		i := &item{
+		i := &items[n]
+		*i = item{
 			backupPath: backupPath{p.Machine, path.Join(p.Path, e.Name), p.At},
 			Entry:      e.Entry, Saved: e.Backup.Time, Offline: f.In.Away, backup: e.Backup,
 			Absent: e.Absent, LeftOut: e.LeftOut, Edited: e.Edited, Deleted: e.Deleted,
@@ -165,11 +165,11 @@ func (p backupPath) itemsOf(f history.Folder) []item {
 		return strings.Compare(a.Entry.Name, b.Entry.Name)
 	})
 
-	items := make([]item, len(all))
+	sorted := make([]*item, len(all))
 	for n, s := range all {
-		items[n] = *s.item
+		sorted[n] = s.item
 	}
-	return items
+	return sorted
 }
 
 // filesView is the template data for browsing and searching backups.
@@ -185,10 +185,10 @@ type filesView struct {
 	Found     []history.Found
 	MoreFound int // matches that are not listed
 
-	Folders, Files, Tiles, Hidden []item // of this page
-	First, Last, Total            int    // its range among all items, counting from 1
-	PreviousPage, NextPage        string // URLs
-	Sources                       []item // backed-up folders that the first page lists separately
+	Folders, Files, Tiles, Hidden []*item // of this page
+	First, Last, Total            int     // its range among all items, counting from 1
+	PreviousPage, NextPage        string  // URLs
+	Sources                       []item  // backed-up folders that the first page lists separately
 
 	NotThen     bool       // the folder did not exist at the time
 	Gone        time.Time  // see [history.Folder]
@@ -225,17 +225,17 @@ func (w *Web) browse(r *http.Request) (page, error) {
 	others := slices.DeleteFunc(slices.Clone(h.Main.Hosts), func(s string) bool { return s == own })
 	b.Machines = append([]string{own}, others...)
 
-	top, sources := p.sources(h)
+	all := sourcesOf(h)
 	if b.Path == "" && b.Word == "" {
-		b.Path = top
+		b.Path = all.top
 	}
-	b.navigation = navigate(ctx, h, b.backupPath)
+	b.navigation = all.navigate(ctx, b.backupPath)
 	if b.Word != "" {
 		return view, b.search(ctx, h)
 	}
 
-	if b.Path == top {
-		b.Sources = sources
+	if b.IsTop {
+		b.Sources = all.others(p)
 	} else {
 		view.Title = b.Name()
 	}
@@ -294,6 +294,9 @@ func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) erro
 	if err != nil {
 		return err
 	}
+	if b.Away != nil {
+		b.Away.Text = fmt.Sprintf("You can look around, but previews and putting files back need “%s”.", f.In.Target.Name)
+	}
 
 	items := b.itemsOf(f)
 	b.showPage(items, r.FormValue("show"))
@@ -342,11 +345,11 @@ func (b *filesView) Latest() backupPath { return b.Then(time.Time{}) }
 func (b *filesView) Thorough() string { return b.Link("/files", "thorough", "1") }
 
 // ShowItem returns the URL of the page of this folder that lists i.
-func (b *filesView) ShowItem(i item) string { return i.Then(b.At).Show() }
+func (b *filesView) ShowItem(i *item) string { return i.Then(b.At).Show() }
 
 // showPage puts the page of items that contains the entry named show into the view, or else the first page.
-func (b *filesView) showPage(items []item, show string) {
-	at := max(0, slices.IndexFunc(items, func(i item) bool { return i.Entry.Name == show }))
+func (b *filesView) showPage(items []*item, show string) {
+	at := max(0, slices.IndexFunc(items, func(i *item) bool { return i.Entry.Name == show }))
 	from := at / pageSize * pageSize
 	to := min(from+pageSize, len(items))
 	b.First, b.Last, b.Total = from+1, to, len(items)
@@ -357,7 +360,7 @@ func (b *filesView) showPage(items []item, show string) {
 		b.NextPage = b.Link("/files", "show", items[to].Entry.Name)
 	}
 
-	lists := [...]*[]item{&b.Folders, &b.Files, &b.Tiles, &b.Hidden, &b.Hidden}
+	lists := [...]*[]*item{&b.Folders, &b.Files, &b.Tiles, &b.Hidden, &b.Hidden}
 	for _, i := range items[from:to] {
 		*lists[i.group()] = append(*lists[i.group()], i)
 	}
@@ -365,14 +368,14 @@ func (b *filesView) showPage(items []item, show string) {
 
 // deletion is the deleted items of a folder that "Put back all" restores.
 type deletion struct {
-	Items  []item
-	Latest item // was deleted last
-	Count  int  // of the items that were deleted together with Latest
+	Items  []*item
+	Latest *item // was deleted last
+	Count  int   // of the items that were deleted together with Latest
 }
 
 // deletionOf returns the deleted ones among items, or nil. It passes over hidden items, and those that were saved during
 // a ransomware alert, since they may be what the attack has left.
-func deletionOf(items []item) *deletion {
+func deletionOf(items []*item) *deletion {
 	var d deletion
 	for _, i := range items {
 		if i.Absent && !i.LeftOut && !i.hidden() && i.backup.Alert == nil {
@@ -385,7 +388,7 @@ func deletionOf(items []item) *deletion {
 
 	// No backup has seen the newest deletions yet, so they have no time.
 	now := time.Now()
-	d.Latest = slices.MaxFunc(d.Items, func(a, b item) int { return cmp.Or(a.Deleted, now).Compare(cmp.Or(b.Deleted, now)) })
+	d.Latest = slices.MaxFunc(d.Items, func(a, b *item) int { return cmp.Or(a.Deleted, now).Compare(cmp.Or(b.Deleted, now)) })
 	for _, i := range d.Items {
 		if i.Deleted.Equal(d.Latest.Deleted) {
 			d.Count++
@@ -402,7 +405,7 @@ func (d *deletion) Text() string {
 
 	nouns := map[string]string{"folder": "folder", "file": "file", "photo": "photo", "raw": "photo", "film": "video"}
 	noun := nouns[d.Latest.Kind()]
-	if slices.ContainsFunc(d.Items, func(i item) bool { return nouns[i.Kind()] != noun }) {
+	if slices.ContainsFunc(d.Items, func(i *item) bool { return nouns[i.Kind()] != noun }) {
 		noun = "item"
 	}
 	return human.Count(len(d.Items), noun) + " were deleted"
@@ -432,102 +435,4 @@ func (d *deletion) marks(folder backupPath) []mark {
 	}
 	before := folder.Then(d.Latest.Deleted.Add(-time.Nanosecond))
 	return []mark{{Kind: "deleted", Files: d.Count, Time: d.Latest.Deleted, Link: before.Link("/files")}}
-}
-
-// sources returns the backed-up folder that the browser opens with, and the others as items. That folder is the home
-// folder, or the only one that is backed up. If there is neither, top is "".
-func (p backupPath) sources(h *history.History) (top string, others []item) {
-	for _, s := range h.Present(time.Time{}) {
-		e := snapshot.Entry{Type: "dir", Size: s.Stats.Bytes, Count: s.Root.Count, ModTime: s.Time}
-		if s.File() != "" {
-			e.Type = "file"
-		}
-		others = append(others, item{backupPath: p.To(s.Covers()), Entry: e, Saved: s.Time})
-	}
-	slices.SortFunc(others, func(a, b item) int { return strings.Compare(a.Name(), b.Name()) })
-
-	i := slices.IndexFunc(others, func(i item) bool { return i.Entry.Dir() && (i.Path == "~" || len(others) == 1) })
-	if i < 0 {
-		return "", others
-	}
-	top = others[i].Path
-	return top, slices.Delete(others, i, i+1)
-}
-
-// navigation shows where a folder is.
-type navigation struct {
-	Top    backupPath   // "All files"
-	IsTop  bool         // the folder is that one
-	Crumbs []backupPath // the folders between the two
-	Tree   []branch
-}
-
-// branch is a folder in the sidebar.
-type branch struct {
-	backupPath
-	Current  bool
-	Branches []branch // only if it is on the way to the current folder
-}
-
-// navigate returns the navigation for a folder.
-func navigate(ctx context.Context, h *history.History, folder backupPath) navigation {
-	top, others := folder.sources(h)
-	n := navigation{Top: folder.To(""), IsTop: folder.Path == top, Crumbs: crumbs(h, folder)}
-	if top != "" {
-		n.Tree = branches(ctx, h, folder.To(top), folder, maxDepth)
-	}
-
-	for _, source := range others {
-		listed := slices.ContainsFunc(n.Tree, func(b branch) bool { return b.Path == source.Path })
-		if source.Entry.Dir() && !listed {
-			n.Tree = append(n.Tree, branchOf(ctx, h, source.backupPath, folder, maxDepth-1))
-		}
-	}
-	return n
-}
-
-// crumbs returns the backed-up folders above p, outermost first, except the one that the browser opens with.
-func crumbs(h *history.History, p backupPath) []backupPath {
-	outermost := p.absolute()
-	for _, s := range h.Present(time.Time{}) {
-		if p.Path != "" && choose.Within(s.Covers(), outermost) {
-			outermost = s.Covers()
-		}
-	}
-
-	top, _ := p.sources(h)
-	return slices.DeleteFunc(p.Way(outermost), func(above backupPath) bool { return above.Path == top || above.Path == p.Path })
-}
-
-// branchOf returns the branch for the folder p, which is open down to the given depth if it contains current.
-func branchOf(ctx context.Context, h *history.History, p, current backupPath, depth int) branch {
-	b := branch{backupPath: p, Current: p.Path == current.Path}
-	if depth > 0 && strings.HasPrefix(current.Path+"/", p.Path+"/") {
-		b.Branches = branches(ctx, h, p, current, depth)
-	}
-	return b
-}
-
-// branches returns the visible folders in p. Of a long list, it returns the part around current. The tree is only a
-// shortcut, so a folder that cannot be read has no branches, and its own page says why.
-func branches(ctx context.Context, h *history.History, p, current backupPath, depth int) (all []branch) {
-	v, err := h.At(ctx, p.absolute(), p.At)
-	if err != nil {
-		return nil
-	}
-	children, _ := v.Repo().List(ctx, v.Backup, v.Inside)
-	f := history.Folder{Version: v}
-	for _, c := range children {
-		if c.Dir() && !c.Missing {
-			f.Entries = append(f.Entries, history.FolderEntry{Entry: c.Entry, Backup: v.Backup})
-		}
-	}
-
-	folders := slices.DeleteFunc(p.itemsOf(f), item.hidden)
-	open := slices.IndexFunc(folders, func(i item) bool { return strings.HasPrefix(current.Path+"/", i.Path+"/") })
-	from := max(0, min(open-maxBranches/2, len(folders)-maxBranches))
-	for _, i := range folders[from:min(from+maxBranches, len(folders))] {
-		all = append(all, branchOf(ctx, h, i.backupPath, current, depth-1))
-	}
-	return all
 }

@@ -209,21 +209,21 @@ func TestFolderInThePast(t *testing.T) {
 func TestLargeFolder(t *testing.T) {
 	s := emptySite(t)
 	u := &rewindUser{site: s, client: s.client(t)}
-	writeMany(t, s.home(""), "Scans/%04d.txt", 3*pageSize, "scan")
+	writeMany(t, s.home(""), "Scans/%04d.txt", 2*pageSize+10, "scan")
 	all := u.contents()
 	s.backUp(yesterday())
 	for i := range maxPutBack + 1 {
-		testfiles.Must(t, os.Remove(s.home(fmt.Sprintf("Scans/%04d.txt", 4*i))))
+		testfiles.Must(t, os.Remove(s.home(fmt.Sprintf("Scans/%04d.txt", 2*i))))
 	}
 	s.backUp(time.Now())
 
 	u.opens("/files?path=~/Scans")
-	u.sees("1–300 of 900", "201 files were deleted", `id="/0299.txt"`, `!id="/0300.txt"`)
+	u.sees("1–200 of 410", "201 files were deleted", `id="/0199.txt"`, `!id="/0200.txt"`)
 	u.follows("Next")
-	u.sees("301–600 of 900", `id="/0300.txt" class="ghost"`)
-	u.opens("/files/file?path=~/Scans/0701.txt")
+	u.sees("201–400 of 410", `id="/0200.txt" class="ghost"`)
+	u.opens("/files/file?path=~/Scans/0405.txt")
 	u.opens(u.find(`data-key="Escape" href="/\w+([^"#]+)`))
-	u.sees("601–900 of 900")
+	u.sees("401–410 of 410")
 
 	u.follows("<svg.*Put back…")
 	u.suggests("Put back 201 files")

@@ -81,8 +81,9 @@ func (w *Web) file(r *http.Request) (page, error) {
 	b.item = item{backupPath: p, Entry: v.Entry, Saved: v.Time}
 	b.Chosen = chosen
 	b.Away = offlineError(v.In)
-	b.navigation = navigate(r.Context(), h, p.Up())
-	b.Crumbs = crumbs(h, p)
+	sources := sourcesOf(h)
+	b.navigation = sources.navigate(r.Context(), p.Up())
+	b.Crumbs = sources.crumbs(p)
 	b.findNeighbours(r.Context(), h, &w.folders)
 	view := page{Name: "file", Title: p.Name(), Live: b.Away != nil, Body: b}
 	if b.Away != nil || v.Entry.Type != "file" {
@@ -139,8 +140,8 @@ func (b *fileView) findNeighbours(ctx context.Context, h *history.History, cache
 	}
 
 	// The neighbours are in the same group of the view, such as the photos. Number counts from 1.
-	all := slices.DeleteFunc(b.Up().itemsOf(folder), func(i item) bool { return i.group() != b.group() })
-	b.Number = 1 + slices.IndexFunc(all, func(i item) bool { return i.Path == b.Path })
+	all := slices.DeleteFunc(b.Up().itemsOf(folder), func(i *item) bool { return i.group() != b.group() })
+	b.Number = 1 + slices.IndexFunc(all, func(i *item) bool { return i.Path == b.Path })
 	if b.Number == 0 {
 		return
 	}
@@ -149,10 +150,10 @@ func (b *fileView) findNeighbours(ctx context.Context, h *history.History, cache
 	b.Absent, b.Deleted, b.LeftOut = this.Absent, this.Deleted, this.LeftOut
 	b.Of = len(all)
 	if b.Number > 1 {
-		b.Previous = &all[b.Number-2]
+		b.Previous = all[b.Number-2]
 	}
 	if b.Number < b.Of {
-		b.Next = &all[b.Number]
+		b.Next = all[b.Number]
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -88,7 +87,13 @@ const (
 )
 
 func hasExtension(name, endings string) bool {
-	return slices.Contains(strings.Fields(endings), strings.ToLower(path.Ext(name)))
+	extension := strings.ToLower(path.Ext(name))
+	for ending := range strings.FieldsSeq(endings) {
+		if ending == extension {
+			return true
+		}
+	}
+	return false
 }
 
 // sendEmbedded sends a photo's embedded thumbnail or preview, or 204 No Content if it has none.

@@ -101,7 +101,7 @@ func (w *Web) rewind(r *http.Request) (page, error) {
 	}
 
 	// An attack outranks a deletion that began with the same backup.
-	v := &rewindView{navigation: navigate(ctx, h, folder), Folder: folder, Source: source}
+	v := &rewindView{navigation: sourcesOf(h).navigate(ctx, folder), Folder: folder, Source: source}
 	id := r.FormValue("backup")
 	points, _ := w.timelines.get(ctx, h, source)
 	for _, i := range h.Incidents(source, points) {

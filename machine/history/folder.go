@@ -19,7 +19,7 @@ const (
 
 	// The limits for following a folder through its snapshots. The quick one usually ends after a tenth of a second,
 	// because of its limit for [snapshot.FolderScan.Work].
-	quickWork    = 8 << 20
+	quickWork    = 4 << 20
 	quickTime    = 2 * time.Second
 	thoroughTime = 30 * time.Second
 )
@@ -71,6 +71,7 @@ func (h *History) Folder(ctx context.Context, dir string, at time.Time, o Folder
 	if err != nil {
 		return f, err
 	}
+	f.Entries = make([]FolderEntry, 0, len(children)+maxDeleted/4) // so that a few deleted ones need no copy
 	for _, c := range children {
 		f.Entries = append(f.Entries, FolderEntry{Entry: c.Entry, Backup: v.Backup})
 	}
