@@ -202,7 +202,7 @@ type filesView struct {
 	Dock        *dock
 }
 
-// browse shows search results or the contents of a folder, depending on the request.
+// browse shows search results, the contents of a folder or the versions of a file, depending on the request.
 func (w *Web) browse(r *http.Request) (page, error) {
 	ctx := r.Context()
 	p, err := parseBackupPath(r.Form)
@@ -242,9 +242,14 @@ func (w *Web) browse(r *http.Request) (page, error) {
 	if b.Path != "" {
 		err = w.listFolder(r, h, b)
 	}
+	if errors.Is(err, errNoFolder) {
+		return w.file(r)
+	}
 	view.Live = b.Away != nil
 	return view, err
 }
+
+var errNoFolder = errors.New("the path is not a folder")
 
 func (b *filesView) search(ctx context.Context, h *history.History) (err error) {
 	b.Found, err = h.Search(ctx, b.Word, time.Time{})
@@ -284,6 +289,9 @@ func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) erro
 		f = history.Folder{Past: true}
 		f.Version, err = h.At(ctx, b.absolute(), time.Time{})
 		f.Time = b.At
+	}
+	if f.In != nil && !f.Entry.Dir() {
+		return errNoFolder
 	}
 	if f.In != nil {
 		b.Away = offlineError(f.In)

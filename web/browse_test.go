@@ -191,6 +191,9 @@ func TestFolderInThePast(t *testing.T) {
 	s.write("other", "changed")
 	s.backUp(hoursAgo(3))
 
+	u.opens("/files?path=~/Letters/edited")
+	u.sees("2 versions")
+
 	// The arrow passes over the backup in which the folder is the same.
 	u.opens("/files?path=~/Letters")
 	u.sees("!as it was", "!Edited since", "1 deleted")

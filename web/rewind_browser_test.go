@@ -151,6 +151,7 @@ func TestRewindViews(t *testing.T) {
 	b.click(".times summary")
 	check("files-times")
 
+	b.click(".times summary") // the check has closed it
 	b.clickOn("Before 212 files were deleted")
 	b.reads("The folder “Rome” was deleted")
 	b.clickOn("Take folder back")
