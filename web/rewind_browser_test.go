@@ -153,7 +153,7 @@ func TestRewindViews(t *testing.T) {
 
 	b.click(".times summary") // the check has closed it
 	b.clickOn("Before 212 files were deleted")
-	b.reads("The folder “Rome” was deleted")
+	b.reads("Rome as it was")
 	b.clickOn("Take folder back")
 	b.clickOn("Only put back the missing files")
 	b.reads("Put back what is missing")
