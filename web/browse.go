@@ -318,7 +318,8 @@ func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) erro
 			b.Alert = &alert
 		}
 	}
-	if run := w.restorer.last(); run.undoable(m) && run.Mode == modeExact && !run.Undone && w.sourceOf(run.Path) == source {
+	run := w.restorer.last()
+	if run.undoable(m) && run.Mode == modeExact && !run.Undone && w.sourceOf(run.Path) == source {
 		b.Undoable = run
 	}
 
@@ -327,7 +328,8 @@ func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) erro
 		b.Dock.TakeBack = previewLink(b.Path, f.Backup.ID, modeExact)
 	}
 	points, ready := w.timelines.get(ctx, h, f.Backup.Source)
-	if b.Dock.Pending = !ready; !ready {
+	if !ready {
+		b.Dock.Pending = true
 		return nil
 	}
 
@@ -429,7 +431,8 @@ func (d *deletion) Review() string {
 	counts := make(map[*snapshot.Snapshot]int)
 	most := d.Latest.backup
 	for _, i := range d.Items {
-		if counts[i.backup]++; counts[i.backup] > counts[most] {
+		counts[i.backup]++
+		if counts[i.backup] > counts[most] {
 			most = i.backup
 		}
 	}

@@ -71,7 +71,7 @@ func TestRewindWithMouse(t *testing.T) {
 	b.clickOn("Take back to this time")
 	b.reads("Choose an earlier time")
 	b.press(".dialog .primary")
-	b.reads("40 missing files come back")
+	b.reads("40 files come back")
 	testfiles.Same(t, testfiles.Describe(t, docs), attacked)
 
 	b.clickOn("Take folder back")

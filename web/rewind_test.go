@@ -211,7 +211,7 @@ func TestRewindAfterAttack(t *testing.T) {
 	u.sees("61 encrypted", "!Put back all")
 	u.suggests("See what to do")
 	u.reviewsAttack()
-	u.sees("the first sign of the attack", "61 missing files come back", "62 newer files are set aside", "HOW TO DECRYPT.txt")
+	u.sees("the first sign of the attack", "61 files come back", "62 encrypted or newer files are set aside", "HOW TO DECRYPT.txt")
 	u.suggests(`value="exact"`)
 	testfiles.Same(t, u.files(), attacked)
 
@@ -273,7 +273,7 @@ func TestRewindAfterDeletion(t *testing.T) {
 	u.opens(rewindLink(deletion.Path, deletion.Before.ID))
 	u.sees("missing from “Rome”", "before the deletion")
 	u.suggests("Put back 60 files")
-	u.follows("Include all of Home")
+	u.follows("Do this for all my files")
 	u.sees("1 file keeps its changes")
 	u.suggests(`value="missing"`)
 
