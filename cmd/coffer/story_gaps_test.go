@@ -249,7 +249,7 @@ func (w *world) workOnRetired(n int) {
 	preceded := slices.ContainsFunc(w.backups, func(b *madeBackup) bool {
 		return b.maker == w.retired && b.folder == docs && !b.abandoned && w.drive(b.disk).plugged
 	})
-	if !saved || !preceded || !sameDisks || len(w.papers) > 1 || w.bothInUse || w.pc.hasRival {
+	if !saved || !preceded || !sameDisks || len(w.papers) > 1 || w.bothInUse || !w.pc.predecessors[w.retired] {
 		return
 	}
 	w.backup()
@@ -500,7 +500,19 @@ func (w *world) explainsUnrestored() bool {
 	return w.partlyRecovered || w.hadTwin || w.forked || skippedCheckpoint
 }
 
-// unrestored returns the files whose last version only an earlier machine has had, and has saved on a connected disk.
+// reachableMakers returns the machines that have a backup on a connected disk, and their predecessors.
+func (w *world) reachableMakers() map[*pc]bool {
+	makers := make(map[*pc]bool)
+	for _, b := range w.backups {
+		if !b.abandoned && w.drive(b.disk).plugged {
+			makers[b.maker] = true
+			maps.Copy(makers, b.maker.predecessors)
+		}
+	}
+	return makers
+}
+
+// unrestored returns the files whose last version only a predecessor has had, and has saved on a connected disk.
 func (w *world) unrestored() (paths []string) {
 	if w.theft || len(w.papers) > 1 || w.hadTwin {
 		return nil
@@ -509,7 +521,7 @@ func (w *world) unrestored() (paths []string) {
 	now := w.observe()
 	for _, b := range w.backups {
 		d := w.drive(b.disk)
-		if b.maker == w.pc || b.abandoned || !d.isSound() || b.folder == inner {
+		if !w.pc.predecessors[b.maker] || b.abandoned || !d.isSound() || b.folder == inner {
 			continue
 		}
 		for path, sequence := range b.moment.promises(b.folder) {

@@ -1099,7 +1099,9 @@ func (w *world) takeOverWith(disks []string, flags ...string) bool {
 	w.pc = p
 	w.picsAway = false
 	w.pcCount++
-	p.hasRival = hasGap(w.gaps(r), "other machine")
+	if !hasGap(w.gaps(r), "other machine") {
+		p.predecessors = w.reachableMakers()
+	}
 	p.keep = w.settings().Keep
 	w.skipsRaw = slices.Contains(w.settings().Folders[0].Exclude, "*.raw")
 	w.readTargets()
@@ -1141,7 +1143,7 @@ func (w *world) startRetired(int) {
 // recovers to the time before the theft, and replaces the key.
 func (w *world) steal(n int) {
 	w.stopService()
-	hasBackups := len(w.reachable()) > 0
+	hasBackups := len(w.reachable()) > 0 && !w.anyDrive(func(d *drive) bool { return d.plugged && len(d.last) == 0 })
 	if !hasBackups || w.clockBack || w.twin() || w.anyDrive((*drive).faulty) {
 		return
 	}

@@ -87,7 +87,10 @@ type pc struct {
 	keep    config.Keep // the strictest rules that it has had
 
 	oldPaper bool // the user has entered a paper key that was replaced
-	hasRival bool // its recovery has found two machines in use, so it may have replaced either
+
+	// predecessors holds the machines that it has replaced. It is empty if its recovery has found two that were in use
+	// side by side, of which it continues only one.
+	predecessors map[*pc]bool
 
 	replaced map[string][]string // every version that a restore has set aside or left in its backup, by absolute path
 

@@ -32,6 +32,8 @@ type Unrestored struct {
 
 // FindUnrestored returns the unrestored backups of m's folders, the newest of each folder first. It reads only the local
 // cache, so it knows what the last listing of each target has shown.
+//
+// For each path, it returns those of one predecessor at a time, so that declining them leaves an earlier one's open.
 func FindUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, err error) {
 	self := m.Memory().Self()
 	if self.Predecessor() == "" {
@@ -52,6 +54,10 @@ func FindUnrestored(ctx context.Context, m *machine.Machine) (all []Unrestored, 
 	for _, source := range inheritedSources(m, self, everything.Backups) {
 		for _, g := range choose.Unrestored(ctx, self, source, earlier) {
 			s := g.Other.Snapshot
+			if slices.ContainsFunc(all, func(u Unrestored) bool { return u.Path == g.Path && u.Other.History != s.History }) {
+				continue
+			}
+
 			in := listings[slices.IndexFunc(listings, func(l *Listing) bool { return l.Repo(s) != nil })]
 			all = append(all, Unrestored{
 				Gap:     g,
