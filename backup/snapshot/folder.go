@@ -71,8 +71,8 @@ func (x *FolderScan) decode(ctx context.Context, r *Browser, id chunk.ID, keep f
 	return n, err
 }
 
-// Stat is like [Browser.Stat], but sets only what [FolderScan.Removed] needs: the type, modification time, Count and
-// Missing, and the Content of a directory.
+// Stat is like [Browser.Stat], but sets only what [FolderScan.Removed] needs: the type, Missing, and the Content of
+// a directory.
 func (x *FolderScan) Stat(ctx context.Context, r *Browser, s *Snapshot, name string) (Entry, error) {
 	e, err := findWith(s, name, func(dir chunk.ID, name string) (tree.Entry, error) {
 		child, err := x.child(ctx, r, childKey{dir, name})
@@ -104,7 +104,7 @@ func (x *FolderScan) child(ctx context.Context, r *Browser, key childKey) (*tree
 		return nil, err
 	}
 	for _, e := range found {
-		child = &tree.Entry{Type: e.Type, Flags: e.Flags, Mtime: e.Mtime, Count: e.Count, Subtree: e.Subtree}
+		child = &tree.Entry{Type: e.Type, Flags: e.Flags, Subtree: e.Subtree}
 	}
 	c.add(1, func() { c.children[key] = child })
 	return child, nil
@@ -114,9 +114,7 @@ func (x *FolderScan) child(ctx context.Context, r *Browser, key childKey) (*tree
 // from [FolderScan.Stat]. If fresh is no directory, it counts as empty. The entries have no extended attributes, and the
 // caller must not change the slice.
 func (x *FolderScan) Removed(ctx context.Context, r *Browser, old Entry, rFresh *Browser, fresh Entry) ([]Entry, error) {
-	// A removal changes the count, unless something was added as well. That changes the time, if the directory has one.
-	sameNames := old.Count == fresh.Count && old.ModTime.Equal(fresh.ModTime) && old.ModTime.Unix() > 0
-	if !old.Dir() || (fresh.Dir() && (sameNames || old.Content[0] == fresh.Content[0])) {
+	if !old.Dir() || (fresh.Dir() && old.Content[0] == fresh.Content[0]) {
 		return nil, nil
 	}
 
