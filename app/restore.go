@@ -61,6 +61,8 @@ func (a *App) Restore(ctx context.Context, m *machine.Machine, q RestoreRequest)
 type RestoreItem struct {
 	Path string    // absolute
 	At   time.Time // see [history.RestoreOptions.At]
+
+	Missing bool // like [history.RestoreOptions.Missing], but only for this item
 }
 
 // RestoreItems restores the items from h as a single undoable operation, and reports the result for each. The Path, At,
@@ -107,7 +109,9 @@ func (a *App) restoreItems(
 	var all []history.Restored
 	var gaps []report.Gap
 	var failures []error
+	allMissing := o.Missing
 	for i, item := range items {
+		o.Missing = allMissing || item.Missing
 		o.Path = item.Path
 		o.At = item.At
 		o.More = i < len(items)-1

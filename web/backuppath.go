@@ -124,11 +124,12 @@ type version struct {
 	backupPath
 	history.Version
 	history *history.History // with the backups of all targets
+	deleted bool             // the user has picked it as a deleted item
 }
 
 // picked looks up the user's selected files and folders in the backups. The selection comes from the "pick" form fields
-// (see [backupPath.Link]), or from "path" if there are none. It fails if nothing is selected or an item is on an
-// offline target.
+// (see [item.Pick]), or from "path" if there are none. It fails if nothing is selected or an item is on an offline
+// target.
 func (w *Web) picked(r *http.Request) (all []version, err error) {
 	picks := r.Form["pick"]
 	if len(picks) == 0 && r.FormValue("path") == "" {
@@ -157,7 +158,7 @@ func (w *Web) picked(r *http.Request) (all []version, err error) {
 		if why := offlineError(v.In); why != nil {
 			return nil, why
 		}
-		all = append(all, version{backupPath: p, Version: v, history: h})
+		all = append(all, version{backupPath: p, Version: v, history: h, deleted: form.Has("deleted")})
 	}
 	return all, nil
 }

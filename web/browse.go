@@ -22,6 +22,10 @@ const (
 	maxFound   = 200
 	pageSize   = 200 // items of a folder
 	maxPutBack = 200 // items that "Put back all" picks; more of them are restored as the folder's missing files
+
+	// These limit the search for a folder's deleted files.
+	quickSearch    = 2 * time.Second
+	thoroughSearch = 30 * time.Second
 )
 
 // item is an entry of a folder.
@@ -64,11 +68,34 @@ func (i item) Content(more ...any) string { return i.Then(i.Saved).Link("/files/
 
 // Pick returns the form value that selects the item for a restore. A file is selected as of the snapshot shown. A
 // folder is selected as of the time being browsed, because its subfolders may have newer snapshots of their own.
+//
+// A deleted item is marked as such. It may exist again by the time of the click, and must not be replaced then.
 func (i item) Pick() string {
-	if i.Entry.Dir() {
-		return i.Link("")
+	p := i.backupPath
+	if !i.Entry.Dir() {
+		p.At = i.Saved
 	}
-	return i.Then(i.Saved).Link("")
+	if i.Absent && !i.LeftOut {
+		return p.Link("", "deleted", "1")
+	}
+	return p.Link("")
+}
+
+// nounFor returns what to call the items, such as "photo".
+func nounFor(items []*item) string {
+	nouns := map[string]string{"folder": "folder", "file": "file", "photo": "photo", "raw": "photo", "film": "video"}
+	noun := "file"
+	for n, i := range items {
+		switch own := nouns[i.Kind()]; {
+		case n == 0 || own == noun:
+			noun = own
+		case own == "folder" || noun == "folder":
+			return "item"
+		default:
+			noun = "file"
+		}
+	}
+	return noun
 }
 
 // systemFolders are the folders that Windows and macOS hide, although their names do not begin with a dot.
@@ -281,8 +308,7 @@ func (b *filesView) ItemOf(f history.Found) item {
 // once. The page's script then asks again with the field "thorough".
 func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) error {
 	ctx := r.Context()
-	thorough := r.Form.Has("thorough")
-	f, err := h.Folder(ctx, b.absolute(), b.At, history.FolderOptions{Cache: &w.folders, Thorough: thorough})
+	f, err := h.Folder(ctx, b.absolute(), b.At, w.folderOptions(r.Form.Has("thorough")))
 	if errors.Is(err, history.ErrNotBackedUp) && !b.At.IsZero() {
 		// The timeline has to stay, so that the user can choose another time.
 		b.NotThen = true
@@ -346,6 +372,14 @@ func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) erro
 	}
 	b.Dock.addTimeline(b.backupPath, points, incidents, deletions)
 	return nil
+}
+
+func (w *Web) folderOptions(thorough bool) history.FolderOptions {
+	o := history.FolderOptions{Cache: &w.folders, Timeout: w.folderTimeout, Thorough: thorough}
+	if thorough {
+		o.Timeout = max(o.Timeout, thoroughSearch)
+	}
+	return o
 }
 
 // Latest returns the folder without a time.
@@ -412,13 +446,7 @@ func (d *deletion) Text() string {
 	if len(d.Items) == 1 {
 		return "“" + d.Latest.Name() + "” was deleted"
 	}
-
-	nouns := map[string]string{"folder": "folder", "file": "file", "photo": "photo", "raw": "photo", "film": "video"}
-	noun := nouns[d.Latest.Kind()]
-	if slices.ContainsFunc(d.Items, func(i *item) bool { return nouns[i.Kind()] != noun }) {
-		noun = "item"
-	}
-	return human.Count(len(d.Items), noun) + " were deleted"
+	return human.Count(len(d.Items), nounFor(d.Items)) + " were deleted"
 }
 
 // Review returns the URL that previews putting back the folder's missing files, if the items are too many to pick.

@@ -153,7 +153,7 @@ func TestPutBackAll(t *testing.T) {
 	testfiles.Must(t, os.Remove(s.home("Letters/d.txt")))
 	s.write("Letters/f.txt", "written anew")
 
-	// From the overview, this takes three clicks, and one more for "Done".
+	// From the overview, this takes three clicks.
 	u.opens("/files")
 	u.follows(`<span class="glyph warn">.*<b>1 file from Letters`)
 	u.sees("3 items were deleted", `id="/a.txt">`, `id="/b.txt" class="ghost"`, `id="/d.txt" class="ghost"`, `id="/f.txt">`)
@@ -172,6 +172,80 @@ func TestPutBackAll(t *testing.T) {
 	if log := s.state(); !strings.Contains(log, "3 items are back") || !strings.Contains(log, "Undone") {
 		t.Errorf("the activity has %s", log)
 	}
+}
+
+// The page may be older than a new file with the name of a deleted one.
+func TestPutBackReplacesNothing(t *testing.T) {
+	s := emptySite(t)
+	u := &rewindUser{site: s, client: s.client(t)}
+	for _, name := range []string{"a.txt", "b.txt", "c/1.txt", "c/2.txt", "d.txt"} {
+		s.write("Letters/"+name, name)
+	}
+	want := u.contents()
+	s.backUp(yesterday())
+	for _, name := range []string{"a.txt", "b.txt", "c"} {
+		testfiles.Must(t, os.RemoveAll(s.home("Letters/"+name)))
+	}
+	s.backUp(time.Now())
+
+	var stale []func()
+	remember := func(view, summary string, form func() url.Values) {
+		u.opens(view)
+		action, fields := strings.Replace(view, "/files/file", "/files", 1), form()
+		stale = append(stale, func() {
+			u.restores(action, fields)
+			u.sees(summary, "!Replaced")
+		})
+	}
+	button := func() url.Values { return url.Values{"deleted": {u.find(`name="deleted" value="(1)"`)}} }
+	remember("/files/file?path=~/Letters/a.txt", "No file was put back", button)
+	remember("/files?find=a.txt", "No file was put back", func() url.Values {
+		return url.Values{"pick": {u.find(`name="pick" value="([^"]+)"`)}}
+	})
+	remember("/files?path=~/Letters/c", "The deleted files are back in c", button)
+	remember("/files?path=~/Letters", "2 existing files had changed", u.picks)
+
+	for _, name := range []string{"Letters/a.txt", "Letters/c/1.txt"} {
+		s.write(name, "new work")
+		want[name] = "new work"
+	}
+	for _, click := range stale {
+		click()
+	}
+	testfiles.Same(t, u.contents(), want)
+}
+
+// A file, an older version and a deleted folder each come back within five clicks from the overview.
+func TestClickBudgets(t *testing.T) {
+	s := emptySite(t)
+	u := &rewindUser{site: s, client: s.client(t)}
+	for _, name := range []string{"deleted.txt", "edited.txt", "old/1.txt"} {
+		s.write("Letters/"+name, name)
+	}
+	want := u.contents()
+	s.backUp(yesterday())
+	testfiles.Must(t, os.Remove(s.home("Letters/deleted.txt")))
+	testfiles.Must(t, os.RemoveAll(s.home("Letters/old")))
+	s.write("Letters/edited.txt", "spoiled")
+	s.backUp(time.Now())
+
+	// Two clicks lead to the folder, and at most two more follow.
+	openFolder := func() {
+		u.opens("/")
+		u.opens(u.find(`href="/\w+(/files)"`))
+		u.opens(u.find(`id="/Letters"><a href="/\w+([^"]+)"`))
+	}
+	for _, name := range []string{"deleted.txt", "old"} {
+		openFolder()
+		u.restores("/files", url.Values{"pick": {u.find(`form="one" name="pick" value="([^"]+` + name + `)"`)}})
+		u.sees(name+" is back", `data-state="ok"`, `name="run"`)
+	}
+	openFolder()
+	u.opens(u.find(`id="/edited.txt"><a href="/\w+([^"]+)"`))
+	u.suggests("Put back this version")
+	u.restores(u.find(`action="/\w+([^"]+)"><button class="button primary"`), nil)
+	testfiles.Must(t, os.RemoveAll(s.home("Replaced")))
+	testfiles.Same(t, u.contents(), want)
 }
 
 func TestFolderInThePast(t *testing.T) {

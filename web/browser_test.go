@@ -163,7 +163,7 @@ func TestBrowserPhotos(t *testing.T) {
 	b.do(chromedp.KeyEvent(" " + kb.End + " ")) // choose it, and the deleted photo
 	b.wait(`document.querySelector("output").value === "2 chosen"`)
 	b.enter("Put back")
-	b.wait(`document.querySelector("h1").innerText === "2 items are back"`)
+	b.wait(`document.querySelector("h1").innerText.startsWith("2 photos are back")`)
 	b.enter("Undo")
 	b.reads("Undone")
 	if got, _ := os.ReadFile(s.home("Photos/2.jpg")); string(got) != "spoiled" {
@@ -186,7 +186,7 @@ func TestBrowserFocus(t *testing.T) {
 	b.open("/files?path=~/Recipes/old")
 	b.enter("Put back")
 	b.focusIs("old is back")
-	b.enter("Done")
+	b.enter("Back to Recipes")
 	b.focusIs("old")
 	b.do(chromedp.KeyEvent(" "))
 	b.do(chromedp.Click(chromedp.CSS(".chosen [type=reset]")))

@@ -10,7 +10,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"coffer/backup/snapshot"
 	"coffer/internal/config"
 	"coffer/internal/human"
 	"coffer/machine/history"
@@ -84,7 +83,7 @@ func (w *Web) file(r *http.Request) (page, error) {
 	sources := sourcesOf(h)
 	b.navigation = sources.navigate(r.Context(), p.Up())
 	b.Crumbs = sources.crumbs(p)
-	b.findNeighbours(r.Context(), h, &w.folders)
+	b.findNeighbours(r.Context(), h, w.folderOptions(false))
 	view := page{Name: "file", Title: p.Name(), Live: b.Away != nil, Body: b}
 	if b.Away != nil || v.Entry.Type != "file" {
 		return view, nil
@@ -133,8 +132,8 @@ func localVersion(file string, all []history.Version) int {
 
 // findNeighbours sets the file's position within its folder and the previous and next files, for the navigation
 // links. It leaves them unset if the folder cannot be read.
-func (b *fileView) findNeighbours(ctx context.Context, h *history.History, cache *snapshot.FolderCache) {
-	folder, err := h.Folder(ctx, b.Up().absolute(), b.At, history.FolderOptions{Cache: cache})
+func (b *fileView) findNeighbours(ctx context.Context, h *history.History, o history.FolderOptions) {
+	folder, err := h.Folder(ctx, b.Up().absolute(), b.At, o)
 	if err != nil {
 		return
 	}

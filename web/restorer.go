@@ -28,8 +28,11 @@ import (
 type restoreRun struct {
 	ID    string
 	Path  backupPath // the folder, or the first item
-	Time  time.Time  // of its snapshot
+	Time  time.Time  // of the snapshot; zero if the items come from several
 	Items int
+
+	Noun   string // for the items, or in modeMissing for the files that were put back
+	Photos []item // a few of those
 
 	Mode   string // modeMissing, modeExact, or "" for picked items
 	Backup string // only with a mode: the ID of the snapshot
@@ -41,6 +44,7 @@ type restoreRun struct {
 
 	Result   history.Restored // the sum of all items
 	Failed   int              // files and items that were not restored
+	Spared   int              // files that differ from the backup, and that a restore of missing files has left alone
 	Warnings []ask.Message    // other than those in Result.Gaps and Result.Notes
 	Failure  *pageError       // why it did not start or finish
 	undoID   string           // from [history.LastRestore]; "" if the run has changed nothing
@@ -63,9 +67,9 @@ func (run *restoreRun) Summary() string {
 	case run.Running && run.Mode == modeExact:
 		return fmt.Sprintf("Taking %s back to %s", name, when)
 	case run.Running && run.Mode == modeMissing:
-		return "Putting back the missing files of " + name
+		return "Putting back the deleted files of " + name
 	case run.Running && run.Items > 1:
-		return "Putting back " + human.Count(run.Items, "item")
+		return "Putting back " + human.Count(run.Items, run.Noun)
 	case run.Running:
 		return "Putting back " + name
 
@@ -88,31 +92,41 @@ func (run *restoreRun) Summary() string {
 		return fmt.Sprintf("%s is back as it was %s", name, when)
 	}
 
-	switch written := run.Result.Before.Missing.Count; written {
-	case 0:
+	written, verb := run.Result.Before.Missing.Count, "are"
+	if written == 0 {
 		return "No file was put back"
-	case 1:
-		return "1 deleted file is back in " + name
-	default:
-		return fmt.Sprintf("%s are back in %s", human.Count(written, "deleted file"), name)
 	}
+	if written == 1 {
+		verb = "is"
+	}
+	text := fmt.Sprintf("%s %s back in %s", human.Count(written, "deleted "+run.Noun), verb, name)
+	if len(run.Result.Gaps) > 0 {
+		text += ", but check the warnings below"
+	}
+	return text
 }
 
 // pickedSummary sums up a finished restore of picked items, the first of which has the given name and time.
 func (run *restoreRun) pickedSummary(name, when string) string {
-	many := human.Count(run.Items, "item")
+	many := human.Count(run.Items, run.Noun)
 	incomplete := len(run.Result.Gaps) > 0
 	switch {
+	case run.Result.Before != nil && incomplete && !changed(run.Result): // the deleted items exist again
+		return "No file was put back"
 	case run.Items > 1 && incomplete:
-		return many + " are restored, but files may be missing or old"
+		return fmt.Sprintf("Some of the %s may be missing or old", many)
 	case run.Items > 1 && run.To != "":
 		return fmt.Sprintf("%s are in %s", many, home(run.To))
-	case run.Items > 1:
+	case run.Items > 1 && run.Time.IsZero():
 		return many + " are back"
+	case run.Items > 1:
+		return many + " are back, as of " + when
 	case run.Result.Time.IsZero(): // a system folder of another machine
 		return name + " is not restored"
 	case incomplete:
 		return fmt.Sprintf("%s is as it was %s, but files may be missing or old", name, when)
+	case run.Spared > 0:
+		return "The deleted files are back in " + name
 	case run.Result.Unchanged():
 		return fmt.Sprintf("%s is already as it was %s", name, when)
 	case run.To != "":
@@ -140,6 +154,8 @@ type restorer struct {
 	ctx  context.Context // ends when the service stops
 	idle *idleTimer      // does not expire during a restore; may be nil
 
+	undoing sync.Mutex // keeps a restore or a second undo from starting during an undo
+
 	mu      sync.Mutex
 	run     *restoreRun
 	running sync.WaitGroup
@@ -166,6 +182,8 @@ func (rs *restorer) update(edit func(*restoreRun)) *restoreRun {
 // start runs work in the background, and returns a channel that is closed when it has ended. It fails if another restore
 // is under way or the service is stopping.
 func (rs *restorer) start(run restoreRun, work func(context.Context)) (<-chan struct{}, error) {
+	rs.undoing.Lock()
+	defer rs.undoing.Unlock()
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if rs.run != nil && rs.run.Running {
@@ -214,11 +232,27 @@ func (w *Web) putBack(r *http.Request) error {
 			return err
 		}
 	}
+
+	run := restoreRun{Path: all[0].backupPath, Time: all[0].Time, To: o.To}
 	var items []app.RestoreItem
+	var picked []*item
 	for _, v := range all {
-		items = append(items, app.RestoreItem{Path: v.absolute(), At: v.At})
+		// A restore into a bucket writes only the missing objects anyway.
+		isBucket := func(f config.Folder) bool { return f.Bucket != "" && f.Name == v.Backup.Source }
+		missing := v.deleted && o.To == "" && !slices.ContainsFunc(w.config.Machine().Settings.Folders, isBucket)
+		items = append(items, app.RestoreItem{Path: v.absolute(), At: v.At, Missing: missing})
+
+		i := item{backupPath: v.backupPath, Entry: v.Entry, Saved: v.Time}
+		picked = append(picked, &i)
+		if i.Kind() == "photo" && len(run.Photos) < shownPhotos {
+			run.Photos = append(run.Photos, i)
+		}
+		if !v.Time.Equal(run.Time) {
+			run.Time = time.Time{}
+		}
 	}
-	return w.restore(restoreRun{Path: all[0].backupPath, Time: all[0].Time, To: o.To}, all[0].history, items, o)
+	run.Noun = nounFor(picked)
+	return w.restore(run, all[0].history, items, o)
 }
 
 // startRewind starts to restore the folder in the form field "path" from the snapshot in "backup". With "anyway", the
@@ -292,30 +326,35 @@ func (w *Web) runRestore(ctx context.Context, h *history.History, items []app.Re
 	all, err := a.RestoreItems(ctx, h, items, o)
 	err = failure(err)
 
+	final := *w.restorer.last()
 	var result history.Restored
-	failed := 0
 	if all != nil {
 		result = sumOf(all.Restored)
-		failed = len(result.Failed) + len(items) - len(all.Restored)
+		final.Failed = len(result.Failed) + len(items) - len(all.Restored)
 	}
 	if all != nil && len(items) > 1 {
 		// The other items were still restored, so each failure is only one of the gaps.
 		result.Gaps, err = all.Gaps, nil
 	}
 
-	// A run that continues an interrupted one adds to its record, so the ID stays the same.
-	latest := history.LastRestore(m)
-	changed := result.Files > result.Same || result.KeptIn != ""
-	resumed := changed && result.NoUndo == ""
-
-	final := *w.restorer.last()
-	final.Running = false
-	final.Result = result
-	final.Failed = failed
-	final.Warnings = t.warnings(slices.Concat(result.Gaps, result.Notes)...)
-	if latest != earlier || resumed {
+	// If this run has changed nothing, a new record is that of another restore. A run that continues an interrupted one
+	// adds to its record, so the ID stays the same.
+	if latest := history.LastRestore(m); changed(result) && (latest != earlier || result.NoUndo == "") {
 		final.undoID = latest
 	}
+	if len(items) == 1 && !result.Time.IsZero() {
+		final.Time = result.Time
+	}
+	if result.Before != nil && !o.Exact {
+		final.Spared = result.Before.Differing.Count
+	}
+	if result.Before != nil && o.Missing {
+		final.Photos, final.Noun = illustrate(ctx, h, result.Before.Missing)
+	}
+
+	final.Running = false
+	final.Result = result
+	final.Warnings = t.warnings(slices.Concat(result.Gaps, result.Notes)...)
 	if blocked, ok := errors.AsType[*history.BlockedError](err); ok {
 		final.Failure = explainBlocked(blocked)
 	} else if err != nil {
@@ -325,6 +364,12 @@ func (w *Web) runRestore(ctx context.Context, h *history.History, items []app.Re
 	// The activity has the result by the time that the page shows it.
 	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: final.Summary()})
 	w.restorer.update(func(run *restoreRun) { *run = final })
+}
+
+// changed reports whether a restore has written or moved anything.
+func changed(r history.Restored) bool {
+	// An empty folder counts only among the missing entries.
+	return r.Files > r.Same || r.KeptIn != "" || r.Later.Files > 0 || (r.Before != nil && r.Before.Missing.Count > 0)
 }
 
 // sumOf combines what the result page shows of several restores, of which there must be at least one.
@@ -337,6 +382,14 @@ func sumOf(all []history.Restored) history.Restored {
 		sum.NoUndo = cmp.Or(sum.NoUndo, r.NoUndo)
 		sum.Failed = append(sum.Failed, r.Failed...)
 		sum.Notes = append(sum.Notes, r.Notes...)
+		sum.Later.Files += r.Later.Files
+		sum.Later.Folders = slices.Compact(slices.Concat(sum.Later.Folders, r.Later.Folders))
+		if r.Before != nil {
+			both := *cmp.Or(sum.Before, new(history.Preview))
+			both.Missing.Count += r.Before.Missing.Count
+			both.Differing.Count += r.Before.Differing.Count
+			sum.Before = &both
+		}
 		for _, owner := range r.NewOwners {
 			if !slices.Contains(sum.NewOwners, owner) {
 				sum.NewOwners = append(sum.NewOwners, owner)
@@ -405,6 +458,18 @@ func (v resultView) Return() string {
 	return v.Path.Then(time.Time{}).Show()
 }
 
+// Origin returns the name of the folder that Return leads to.
+func (v resultView) Origin() string {
+	folder := v.Path
+	if v.Mode == "" {
+		folder = folder.Up()
+	}
+	if folder.Path == "" || folder.Path == "~" {
+		return "all files"
+	}
+	return folder.Name()
+}
+
 // Again returns the URL of the preview from which the run was started, or "" if there was none.
 func (v resultView) Again() string {
 	if v.Mode == "" {
@@ -429,6 +494,9 @@ func (w *Web) result(rw http.ResponseWriter, r *http.Request) error {
 // undo reverses the restore whose ID is in the form field "run". It refuses if anything else has been restored
 // since.
 func (w *Web) undo(r *http.Request) error {
+	w.restorer.undoing.Lock()
+	defer w.restorer.undoing.Unlock()
+
 	m := w.config.Machine()
 	run := w.restorer.last()
 	if !run.undoable(m) || run.ID != r.FormValue("run") {

@@ -40,6 +40,7 @@ type rewindView struct {
 	Incident *history.Incident // the incident that follows Backup
 	Preview  *history.Preview
 	Photos   []item     // some of those that would come back
+	Noun     string     // for the missing files
 	Problem  *pageError // why there is no preview
 }
 
@@ -50,8 +51,8 @@ func previewLink(folder, id, mode string) string {
 	return link("/files/back", "path", folder, "backup", id, "mode", mode)
 }
 
-// rewindLink is like [previewLink], but lets the page choose the mode. It suggests only the missing files if a mass
-// deletion followed the snapshot.
+// rewindLink is like [previewLink], but lets the page choose the mode. It suggests only the missing files, unless an
+// attack followed the snapshot.
 func rewindLink(folder, id string) string { return previewLink(folder, id, "") }
 
 var errExpired = &pageError{http.StatusGone, "This backup no longer exists.", advice.Say("Choose another time.")}
@@ -110,7 +111,7 @@ func (w *Web) rewind(r *http.Request) (page, error) {
 		}
 	}
 	mode := r.FormValue("mode")
-	v.Missing = mode == modeMissing || (mode == "" && v.Suggests(report.Deleted))
+	v.Missing = mode == modeMissing || (mode == "" && !v.Suggests(report.Ransomware))
 
 	p := page{Name: "rewind", Title: "Take back " + folder.Name(), Body: v}
 	if err := v.preview(ctx, h, id); err != nil {
@@ -141,19 +142,35 @@ func (v *rewindView) preview(ctx context.Context, h *history.History, id string)
 		return err
 	}
 	v.Preview = &preview
+	v.Photos, v.Noun = illustrate(ctx, named, preview.Missing)
+	return nil
+}
 
-	const shownPhotos = 5
-	for _, file := range preview.Missing.Paths {
-		if len(v.Photos) == shownPhotos || !hasExtension(file, photoExtensions) {
+// shownPhotos is how many photos illustrate a restore.
+const shownPhotos = 5
+
+// illustrate returns the first few photos among files, as h has them, and what to call the files.
+func illustrate(ctx context.Context, h *history.History, files history.FileSet) (photos []item, noun string) {
+	noun = "photo"
+	if files.Count == 0 || files.Count > len(files.Paths) {
+		noun = "file"
+	}
+
+	for _, file := range files.Paths {
+		if !hasExtension(file, photoExtensions) {
+			noun = "file"
+			continue
+		}
+		if len(photos) == shownPhotos {
 			continue
 		}
 
-		// The pictures only illustrate the list, and the preview has reported what cannot be read.
-		if then, err := named.At(ctx, file, time.Time{}); err == nil && then.Entry.Type == "file" {
-			v.Photos = append(v.Photos, item{backupPath: v.Folder.To(file), Entry: then.Entry, Saved: then.Time})
+		// What cannot be read is reported by the preview or the restore.
+		if then, err := h.At(ctx, file, time.Time{}); err == nil && then.Entry.Type == "file" {
+			photos = append(photos, item{backupPath: backupPath{}.To(file), Entry: then.Entry, Saved: then.Time})
 		}
 	}
-	return nil
+	return photos, noun
 }
 
 // Link returns the URL of the preview in another mode.

@@ -155,8 +155,8 @@ func TestRewindViews(t *testing.T) {
 	b.clickOn("Before 212 files were deleted")
 	b.reads("Rome as it was")
 	b.clickOn("Take folder back")
-	b.clickOn("Only put back the missing files")
-	b.reads("Put back what is missing")
+	b.clickOn("Only put back the deleted files")
+	b.reads("Put back what was deleted")
 	b.click(".effects summary")
 	check("rewind-deletion")
 

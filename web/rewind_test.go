@@ -252,7 +252,7 @@ func TestRewindMakesRoom(t *testing.T) {
 		if saved {
 			u.backUp(time.Now())
 		}
-		u.opens(rewindLink("~", h.Present(time.Time{})[0].ID))
+		u.opens(previewLink("~", h.Present(time.Time{})[0].ID, modeExact))
 		u.sees("it has only", `!value="exact"`)
 		u.rewinds(u.form(mode))
 		u.sees("Home is back as it was", "To make room", "!Nothing was deleted", `!name="run"`)
@@ -271,15 +271,15 @@ func TestRewindAfterDeletion(t *testing.T) {
 	u.sees("Everything is backed up", "60 files deleted")
 	deletion := u.Machine().Deletions()[0]
 	u.opens(rewindLink(deletion.Path, deletion.Before.ID))
-	u.sees("missing from “Rome”", "before the deletion")
-	u.suggests("Put back 60 files")
+	u.sees("deleted from “Rome”", "before the deletion")
+	u.suggests("Put back 60 photos")
 	u.follows("Do this for all my files")
 	u.sees("1 file keeps its changes")
 	u.suggests(`value="missing"`)
 
 	form := u.form("missing")
 	u.rewinds(form)
-	u.sees("60 deleted files are back", "1 existing file had changed", `data-state="ok"`)
+	u.sees("60 deleted photos are back", "1 existing file had changed", `data-state="ok"`)
 	testfiles.Same(t, testfiles.Describe(t, u.home("Photos/Rome")), photos)
 	if got, _ := os.ReadFile(u.home("Documents/letter 1.txt")); string(got) != "newer" {
 		t.Errorf("the newer letter contains %q", got)
@@ -425,9 +425,12 @@ func TestHintPutsBackOnlyMissingFiles(t *testing.T) {
 	want := u.contents()
 	testfiles.Must(t, os.Remove(u.home("Documents/letter 2.txt")))
 
-	u.opens(u.buttonFor(action.RestoreMissing.For("~", h.Present(time.Time{})[0].ID)).Link)
-	u.suggests(`value="missing">Put back 1 file`)
-	u.sees(`!value="exact"`)
+	id := h.Present(time.Time{})[0].ID
+	for _, link := range []string{rewindLink("~", id), u.buttonFor(action.RestoreMissing.For("~", id)).Link} {
+		u.opens(link)
+		u.suggests(`value="missing">Put back 1 file`)
+		u.sees(`!value="exact"`)
+	}
 	u.rewinds(u.form("missing"))
 	testfiles.Same(t, u.contents(), want)
 }
@@ -438,5 +441,9 @@ func TestRewindToEncryptedBackup(t *testing.T) {
 	u.isAttacked()
 	u.opens("/files")
 	u.follows("Take back to this time")
+	u.suggests(u.Machine().Alerts()[0].Before.ID)
+
+	testfiles.Must(t, os.Remove(u.home("Documents/letter 1.txt.locked")))
+	u.opens(previewLink("~", u.form("exact").Get("backup"), modeMissing))
 	u.suggests(u.Machine().Alerts()[0].Before.ID)
 }

@@ -66,14 +66,16 @@ type Web struct {
 	inventory *inventory
 	restorer  *restorer
 	timelines *timelines
-	folders   snapshot.FolderCache
 	stopFlows context.CancelFunc
+
+	folders       snapshot.FolderCache
+	folderTimeout time.Duration // of the search for deleted files, for which a page waits
 }
 
 // New returns the web UI for c. It does not open a listener.
 func New(c Config) *Web {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &Web{config: c, log: c.Log, access: newAccess(c.Port, c.Log), stopFlows: cancel}
+	w := &Web{config: c, log: c.Log, access: newAccess(c.Port, c.Log), stopFlows: cancel, folderTimeout: quickSearch}
 	w.wizard = w.newWizard(ctx)
 	w.inventory = &inventory{ctx: ctx}
 	w.restorer = &restorer{ctx: ctx}

@@ -17,17 +17,15 @@ import (
 const (
 	maxDeleted = 1000 // a folder with more deleted entries does not list those of older snapshots
 
-	// The limits for following a folder through its snapshots. The quick one usually ends after a tenth of a second,
-	// because of its limit for [snapshot.FolderScan.Work].
-	quickWork    = 4 << 20
-	quickTime    = 2 * time.Second
-	thoroughTime = 30 * time.Second
+	// quickWork limits [snapshot.FolderScan.Work], so that a search usually ends after a tenth of a second.
+	quickWork = 4 << 20
 )
 
 // FolderOptions says how [History.Folder] searches for deleted entries.
 type FolderOptions struct {
 	Cache    *snapshot.FolderCache // required; it lets each search continue where the last one has stopped
-	Thorough bool                  // the search may take many seconds
+	Timeout  time.Duration         // required; when it has passed, the result has what the search has found so far
+	Thorough bool                  // only Timeout limits the search
 }
 
 // Folder is the content of a folder at some time, compared with the present.
@@ -82,11 +80,7 @@ func (h *History) Folder(ctx context.Context, dir string, at time.Time, o Folder
 		h.compareWithNewest(ctx, &f, series[len(series)-1])
 	}
 
-	limit := quickTime
-	if o.Thorough {
-		limit = thoroughTime
-	}
-	limited, cancel := context.WithTimeout(ctx, limit)
+	limited, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
 	x := folderScan{FolderScan: snapshot.FolderScan{Cache: o.Cache}, h: h, f: &f, series: series, thorough: o.Thorough}
 	f.Earlier = x.nextState(limited, -1)
@@ -221,9 +215,11 @@ func (x *folderScan) findDeleted(ctx context.Context) {
 		if err == nil && later != nil && !dir.Missing {
 			removed, err = x.Removed(ctx, x.h.Repository(s).Browser, dir, x.h.Repository(later).Browser, laterDir)
 		}
-		if ctx.Err() == nil {
-			f.noteUnread(x.h.holder(s), err)
+		if ctx.Err() != nil {
+			f.MoreDeleted, f.Unfinished = !f.Past, !x.thorough
+			return
 		}
+		f.noteUnread(x.h.holder(s), err)
 		if err != nil || dir.Missing {
 			continue // the entries are unknown rather than deleted
 		}

@@ -40,7 +40,8 @@ type pairOfIDs struct{ before, after string }
 // Timeline is like [History.Timeline], but reuses the snapshot comparisons from the previous call for the same
 // source.
 func (c *TimelineCache) Timeline(ctx context.Context, h *History, source string) ([]Point, error) {
-	stored, _ := c.sources.Load(source)
+	key := [2]string{h.Main.Host, source}
+	stored, _ := c.sources.Load(key)
 	known, _ := stored.(map[pairOfIDs]change.Summary)
 
 	// A change is dated by the first snapshot that shows it, not by a copy that another target received later.
@@ -78,7 +79,7 @@ func (c *TimelineCache) Timeline(ctx context.Context, h *History, source string)
 			compared[pairOfIDs{p.Before.ID, p.Snapshot.ID}] = p.Summary
 		}
 	}
-	c.sources.Store(source, compared)
+	c.sources.Store(key, compared)
 	return points, nil
 }
 
