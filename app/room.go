@@ -22,6 +22,7 @@ import (
 	"coffer/machine/checkup"
 	"coffer/machine/room"
 	"coffer/machine/setup"
+	"coffer/upstream"
 )
 
 // RoomResult is the output of "room --json".
@@ -325,7 +326,12 @@ func (a *App) deleteForRoom(ctx context.Context, t *machine.Target, c room.Choic
 	}
 	freed, err := a.pruneNow(ctx, t, []*machine.Repository{c.Repo}, maintenance.PruneOptions{})
 	if err != nil {
-		return fmt.Errorf("the backups are deleted, but their space is not free yet: %w", err)
+		err = fmt.Errorf("the backups are deleted, but their space is not free yet: %w", err)
+		if errors.Is(err, upstream.ErrFull) {
+			// Repeating the same choice would fail in the same way.
+			err = errhint.Advise(err, advice.Do("Use a bigger disk", action.MoveTarget).Do("Or delete more", action.MakeRoom))
+		}
+		return err
 	}
 
 	a.Done("%s", describeFreed(ctx, t, freed.gain()))

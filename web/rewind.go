@@ -188,10 +188,12 @@ func (v *rewindView) Mode() string {
 }
 
 // Better returns the URL of the preview that a warning suggests instead, or "". It is set if the chosen backup looks
-// encrypted or emptied itself.
+// encrypted or emptied itself. An earlier deletion does not hold up a rewind, because putting back the missing files would
+// not undo an attack.
 func (v *rewindView) Better() string {
 	for _, g := range v.Preview.Gaps {
-		if g.Kind != report.Ransomware && g.Kind != report.Deleted {
+		emptied := g.Kind == report.Deleted && v.Missing
+		if g.Kind != report.Ransomware && !emptied {
 			continue
 		}
 		for _, step := range g.Hint {

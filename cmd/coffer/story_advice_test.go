@@ -583,6 +583,9 @@ func (w *world) takeAdvice() {
 
 	wasCramped := w.sim.homeSize.Load() > 0
 
+	// This is a known limitation: a rewind that lacks space cannot tell the user's own ciphertext from an attacker's.
+	madeRoom := func(v stamp) bool { return wasCramped && f.versions[v].sealed && f.holds(v) }
+
 	w.startService()
 	last, endless := w.followStatus()
 	w.stopService()
@@ -590,10 +593,7 @@ func (w *world) takeAdvice() {
 
 	files := w.filesOnDisks()
 	for _, path := range slices.Sorted(maps.Keys(intact)) {
-		// This is a known limitation: a rewind that lacks space cannot tell the user's own ciphertext from an attacker's.
-		v := f.versions[intact[path]]
-		madeRoom := wasCramped && v.sealed && f.holds(intact[path])
-		if !hasContent(files, path, v.data) && !madeRoom {
+		if !hasContent(files, path, f.versions[intact[path]].data) && !madeRoom(intact[path]) {
 			w.complain("advice removes an intact file", "%s", path)
 		}
 	}
@@ -601,7 +601,7 @@ func (w *world) takeAdvice() {
 		back := hasContent(files, d.path, f.versions[d.version].data)
 		if back {
 			f.returned++
-		} else if d.noticed {
+		} else if d.noticed && !madeRoom(d.version) {
 			w.complain("advice does not bring back a file that a target has", "%s; the status is:\n%s", d.path, last)
 		}
 		return back

@@ -395,18 +395,18 @@ func (w *world) judgeNotes(r reply, got fileSet) {
 			continue
 		}
 		for _, part := range parts {
-			if names(g.Text, part) && !w.couldRead(part, got.in(part), g.Time) {
+			if names(g.Text, part) && !w.couldRead(part, got.in(part), g.Time, strings.Contains(g.Text, "or later")) {
 				w.complain(r.name+" states a wrong date for an earlier copy", "%.20v at %s: %s", got.in(part), g.Time, g.Text)
 			}
 		}
 	}
 }
 
-// couldRead reports whether a backup at the given time would have found these files in a part.
-func (w *world) couldRead(part string, files fileSet, at time.Time) bool {
+// couldRead reports whether a backup at the given time, or optionally a later one, would have found these files in a part.
+func (w *world) couldRead(part string, files fileSet, at time.Time, orLater bool) bool {
 	for i, m := range w.moments {
 		ended := i+1 < len(w.moments) && w.moments[i+1].at.Before(at.Add(-time.Second))
-		if !m.at.After(at) && !ended && !m.unread[part] && maps.Equal(m.files.in(part), files) {
+		if (orLater || !m.at.After(at)) && !ended && !m.unread[part] && maps.Equal(m.files.in(part), files) {
 			return true
 		}
 	}
