@@ -13,9 +13,9 @@ func TestTunnelFor(t *testing.T) {
 	}
 
 	for connection, want := range map[string]string{
-		"192.0.2.7 50000 192.0.2.1 22":       "ssh -N -L 41234:127.0.0.1:41234 anna@192.0.2.1",
-		"2001:db8::7 50000 2001:db8::1 2222": "ssh -N -L 41234:127.0.0.1:41234 -p 2222 anna@2001:db8::1",
-		"":                                   "ssh -N -L 41234:127.0.0.1:41234 anna@" + host,
+		"192.0.2.7 50000 192.0.2.1 22":       "ssh -N -o ExitOnForwardFailure=yes -L 41234:127.0.0.1:41234 anna@192.0.2.1",
+		"2001:db8::7 50000 2001:db8::1 2222": "ssh -N -o ExitOnForwardFailure=yes -L 41234:127.0.0.1:41234 -p 2222 anna@2001:db8::1",
+		"":                                   "ssh -N -o ExitOnForwardFailure=yes -L 41234:127.0.0.1:41234 anna@" + host,
 	} {
 		got, err := tunnelFor("http://coffer-abc.localhost:41234/login#secret", connection)
 		if got != want || err != nil {

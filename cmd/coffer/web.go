@@ -161,7 +161,9 @@ func tunnelFor(link, connection string) (string, error) {
 	if err != nil {
 		return "", errors.New("the service has sent an invalid link") // err would show the secret
 	}
-	command := fmt.Sprintf("ssh -N -L %[1]s:127.0.0.1:%[1]s", page.Port())
+
+	// If the port is taken on the client, ssh must fail. Otherwise, the browser would give the link to whoever has it.
+	command := fmt.Sprintf("ssh -N -o ExitOnForwardFailure=yes -L %[1]s:127.0.0.1:%[1]s", page.Port())
 
 	host, err := os.Hostname()
 	if err != nil {
