@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"path"
@@ -560,4 +561,15 @@ func (s *state) lasting(found problem.List, now time.Duration) problem.List {
 		}
 	}
 	return all
+}
+
+// AwaitAlerts returns when all notifications have been delivered or abandoned, or when ctx is done.
+func (d *Daemon) AwaitAlerts(ctx context.Context) {
+	for len(d.notifier.Unsent()) > 0 {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(50 * time.Millisecond):
+		}
+	}
 }

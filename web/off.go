@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -11,6 +12,13 @@ import (
 	"coffer/internal/advice"
 	"coffer/service"
 )
+
+// lastAlertWait limits how long turning off waits for a notification channel that does not answer.
+const lastAlertWait = 15 * time.Second
+
+func isWorking(st daemon.Status) bool {
+	return slices.ContainsFunc(st.Targets, func(t daemon.TargetStatus) bool { return t.Busy })
+}
 
 // turnOff does what "coffer off" does. The service cannot answer once it has stopped, so here the key is removed first.
 func (w *Web) turnOff(rw http.ResponseWriter, r *http.Request) error {
@@ -21,14 +29,24 @@ func (w *Web) turnOff(rw http.ResponseWriter, r *http.Request) error {
 		return &pageError{http.StatusBadRequest, "Nothing was changed.", advice.Say("Tick the box to turn coffer off.")}
 	}
 
-	// Running work would write its state again while the service stops.
+	// Running work would write its state again while the service stops. The pause keeps new work from starting, and ends
+	// by itself.
 	st := w.config.Status()
-	if slices.ContainsFunc(st.Targets, func(t daemon.TargetStatus) bool { return t.Busy }) {
+	if !isWorking(st) && !st.Paused {
+		w.config.Pause(time.Minute)
+		st = w.config.Status()
+	}
+	if isWorking(st) {
 		return &pageError{http.StatusConflict, "coffer is still working on your backups.", advice.Say("Try again when it has finished.")}
 	}
 
-	m := w.config.Machine()
+	// An alert that is still unsent when the service stops would be lost.
 	w.alertOwner("coffer was turned off")
+	sending, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), lastAlertWait)
+	defer cancel()
+	w.config.AwaitAlerts(sending)
+
+	m := w.config.Machine()
 	if err := m.Off(); err != nil {
 		return err
 	}

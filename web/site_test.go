@@ -369,6 +369,8 @@ func (s *standIn) Note(e daemon.Event) { s.note(e.Result) }
 
 func (s *standIn) Alert(what string, _ advice.Hint) { s.note(what) }
 
+func (s *standIn) AwaitAlerts(context.Context) {}
+
 func (s *standIn) TestNotify(context.Context) []notify.Delivery { s.note("test"); return nil }
 
 func (s *standIn) ReloadSettings() daemon.Configured {

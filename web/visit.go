@@ -56,6 +56,7 @@ func (*visit) Activity() []daemon.Event                      { return nil }
 func (*visit) Subscribe(context.Context) <-chan daemon.Event { return nil }
 func (*visit) Note(daemon.Event)                             {}
 func (*visit) Alert(string, advice.Hint)                     {}
+func (*visit) AwaitAlerts(context.Context)                   {}
 func (*visit) Pause(time.Duration)                           {}
 func (*visit) Resume()                                       {}
 func (*visit) Eject(context.Context, string) error           { return errVisit }
