@@ -11,20 +11,23 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
 
 	"go.uber.org/zap"
 
+	"coffer/backup/osfs"
 	"coffer/daemon"
 	"coffer/internal/config"
 	"coffer/machine/history"
 )
 
 const (
-	inventoryWait = 250 * time.Millisecond // a page waits this long for a new inventory, and then shows the old one
-	inventoryLife = time.Hour              // the oldest backup can expire without a new one being made
+	inventoryWait  = 250 * time.Millisecond // a page waits this long for a new inventory, and then shows the old one
+	inventoryLife  = time.Hour              // the oldest backup can expire without a new one being made
+	inventoryRetry = time.Minute            // the life of an incomplete inventory
 )
 
 // inventory keeps a [history.Inventory] in memory, and renews it in the background when a page asks for it.
@@ -99,6 +102,9 @@ func (w *Web) renewInventory(st daemon.Status) <-chan struct{} {
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		close(v.running)
+		if err != nil {
+			v.taken = v.taken.Add(inventoryRetry - inventoryLife)
+		}
 		v.latest, v.running = &next, nil
 	}()
 	return v.running
@@ -156,7 +162,7 @@ func (w *Web) photo(rw http.ResponseWriter, r *http.Request) error {
 }
 
 // openUnchanged opens the local copy of a saved file in the home folder. It fails unless that is a regular file with
-// the saved size and modification time.
+// the saved size and modification time, which can be read without waking another disk or downloading it.
 func openUnchanged(saved history.SavedFile) (*os.File, error) {
 	dir, err := os.UserHomeDir()
 	if err != nil {
@@ -165,6 +171,9 @@ func openUnchanged(saved history.SavedFile) (*os.File, error) {
 	name, err := filepath.Rel(dir, saved.Path)
 	if err != nil {
 		return nil, err
+	}
+	if !onSameDisk(dir, name) || osfs.InCloud(saved.Path) {
+		return nil, fs.ErrNotExist
 	}
 	root, err := os.OpenRoot(dir)
 	if err != nil {
@@ -190,4 +199,23 @@ func openUnchanged(saved history.SavedFile) (*os.File, error) {
 		return nil, fs.ErrNotExist
 	}
 	return f, nil
+}
+
+// onSameDisk reports whether the folders between dir and its file name are all on the file system of dir. It never looks
+// inside another one.
+func onSameDisk(dir, name string) bool {
+	top, err := osfs.Open(dir)
+	if err != nil {
+		return false
+	}
+	defer top.Close()
+
+	elements := strings.Split(name, string(filepath.Separator))
+	for _, folder := range elements[:len(elements)-1] {
+		dir = filepath.Join(dir, folder)
+		if e, err := osfs.Stat(dir); err != nil || e.Device != top.Device() {
+			return false
+		}
+	}
+	return true
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"coffer/daemon"
-	"coffer/machine/history"
 )
 
 const (
@@ -19,7 +18,7 @@ const (
 func (w *Web) events(rw http.ResponseWriter, r *http.Request) error {
 	events := w.config.Subscribe(r.Context())
 	shown := w.restorer.last()
-	var inventory *history.Inventory // it may have been renewed since the page was made
+	inventory := w.inventory.last()
 	w.stream(rw, r, w.config.Stop, liveEvery, liveRefresh, func() (changed bool) {
 		run := w.restorer.last()
 		changed = run != shown
