@@ -162,7 +162,7 @@ func TestAddressesHaveRoot(t *testing.T) {
 
 // Browsers store what the user types, or upload it for a spelling check. They also fill in saved passwords.
 func TestFieldsStayPrivate(t *testing.T) {
-	withoutText := regexp.MustCompile(`type="(hidden|radio|checkbox|date|time)"`)
+	withoutText := regexp.MustCompile(`type="(hidden|radio|checkbox|date|time|range)"`)
 	eachTemplate(t, `<(input|textarea)\b[^>]*>`, func(file, field string) {
 		if withoutText.MatchString(field) {
 			return
