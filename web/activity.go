@@ -86,7 +86,10 @@ func describe(e daemon.Event, now time.Time) activityLine {
 		l.Folder = backupPath{Path: e.Folder, At: e.Time.Add(-e.Took).Truncate(time.Millisecond)}
 		l.Targets = []string{e.Target}
 		l.Report = *cmp.Or(e.Report, new(report.Report))
-		l.Text = fmt.Sprintf("Saved %s in %s", human.Count(l.Report.New+l.Report.Changed, "file"), home(e.Folder))
+		l.Text = "Saved " + human.Count(l.Report.New+l.Report.Changed, "file")
+		if e.Folder != "~" {
+			l.Text += " in " + home(e.Folder)
+		}
 		if len(l.Report.Failed) > 0 {
 			l.Tone = "warn"
 		}

@@ -290,6 +290,16 @@ func TestFamily(t *testing.T) {
 	check("ransomware")
 
 	f.unplug()
-	b.wait(`document.querySelector(".step.done") && document.querySelector("main .primary").innerText === "It’s clean, continue"`)
+	b.wait(`document.querySelector(".step.done")`)
+	b.wait(`document.querySelector("main .primary").innerText === "The computer has been cleaned"`)
 	check("ransomware-unplugged")
+
+	// The disk that the user plugs in for the preview is no reason to start over.
+	b.wait(`(document.querySelector("main .primary").click(), true)`)
+	b.wait(`location.pathname.endsWith("/files/back")`)
+	f.plugIn()
+	b.do(chromedp.Navigate(f.NewLoginURL()))
+	b.reads("Eject Elements")
+	b.wait(`document.querySelector("main .primary").innerText === "Show the preview"`)
+	check("ransomware-cleaned")
 }

@@ -85,10 +85,11 @@ func (w *Web) chooseFolders(r *http.Request) (page, error) {
 			return in
 		})
 	}
+	canAdd := slices.ContainsFunc(all, func(f *subfolder) bool { return !f.Saved })
 	return page{
 		Name:  "folders",
 		Title: "Add a folder",
-		Body:  map[string]any{"Crumbs": dir.Way(""), "Folders": all},
+		Body:  map[string]any{"Crumbs": dir.Way(""), "Folders": all, "CanAdd": canAdd},
 	}, err
 }
 

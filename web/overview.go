@@ -38,8 +38,8 @@ type overviewBody struct {
 	CanEject bool          // on other systems than Linux, people eject on their desktop
 }
 
-// overview shows the start page: what is safe or, in trouble, the worst problem and its steps. It uses only what this
-// computer has recorded, so that it neither wakes a disk nor downloads anything.
+// overview shows the start page: what is safe or, in trouble, the worst problem and its steps. It reads no backups from a
+// target. Its only access is the status's probe of folder targets, which the service makes every minute anyway.
 func (w *Web) overview(*http.Request) (page, error) {
 	m := w.config.Machine()
 	st := withoutIncidents(w.config.Status())
@@ -58,7 +58,7 @@ func (w *Web) overview(*http.Request) (page, error) {
 		b.Others = st.Problems
 	case b.Headline.State == "problem":
 		b.Worst = st.Problems[0]
-		b.Remedy = w.remedyFor(b.Worst)
+		b.Remedy = w.remedyFor(b.Worst, st.Targets)
 		b.Headline.Text = cmp.Or(b.Worst.Summary, b.Headline.Text)
 		b.Headline.Detail = human.Sentence(b.Worst.Reason)
 	default:
@@ -161,25 +161,42 @@ func percent(part, whole int64) float64 {
 	return math.Round(1000*float64(part)/float64(max(whole, 1))) / 10
 }
 
-// RestoreTest says when a restore was last tested, and with what result.
-func (o overviewBody) RestoreTest() string {
+// restoreTest is the outcome of the restore tests on all targets.
+type restoreTest struct {
+	Text   string
+	Passed bool
+}
+
+// RestoreTest says when a restore was last tested, and with what result. A failure on any target outranks a success.
+func (o overviewBody) RestoreTest() restoreTest {
+	day := func(t time.Time) string { return capitalized(human.Day(t, time.Now())) }
 	var last daemon.TaskStatus
 	for _, t := range o.Targets {
 		for _, task := range t.Tasks {
-			if task.Name == "restore_test" && task.LastRun.After(last.LastRun) {
+			switch {
+			case task.Name != "restore_test":
+			case task.Error != "":
+				return restoreTest{Text: day(task.LastRun) + ", and it failed"}
+			case task.Result != "" && task.LastRun.After(last.LastRun):
 				last = task
 			}
 		}
 	}
 
-	day := capitalized(human.Day(last.LastRun, time.Now()))
 	switch {
 	case last.LastRun.IsZero():
-		return "Not yet"
-	case last.Error != "":
-		return day + ", and it failed"
+		return restoreTest{Text: "Not yet"}
+	case slices.ContainsFunc(o.DumpTests(), func(p problem.Problem) bool { return p.Severity == problem.Warning }):
+		return restoreTest{Text: day(last.LastRun) + ", but only in part"}
 	}
-	return day + ", and it worked"
+	return restoreTest{Text: day(last.LastRun) + ", without errors", Passed: true}
+}
+
+// SheetWorks reports whether no problem casts doubt on the recovery sheet.
+func (o overviewBody) SheetWorks() bool { return sheetWorks(o.Problems) }
+
+func sheetWorks(all problem.List) bool {
+	return !slices.ContainsFunc(all, func(p problem.Problem) bool { return p.Kind == problem.Key || p.Kind == problem.Sheet })
 }
 
 // capitalized returns text with its first letter in upper case.

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
@@ -73,6 +74,10 @@ func listedPhotos(u *user, w *Web) map[string]string {
 // The overview and its photos come from this computer alone, also in a process that has just started.
 func TestOverviewLeavesTargetAlone(t *testing.T) {
 	s := newSite(t)
+	soon := time.Now().Add(time.Minute) // the site's files may all have the same time
+	testfiles.Must(t, os.Chtimes(s.home("Recipes/bread.md"), soon, soon))
+	s.backUp(time.Now())
+
 	var requests atomic.Int32
 	bucket := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
 	defer bucket.Close()
@@ -88,7 +93,7 @@ func TestOverviewLeavesTargetAlone(t *testing.T) {
 
 	w, u := s.serveFlows(t, ordinaryUser)
 	photos := listedPhotos(u, w)
-	u.sees("<b>bread.md</b>", "<b>Photos</b>", "You can go back to", "!gone.jpg", "!.bashrc", "!editor")
+	u.sees("<b>bread.md</b>", "<b>Photos</b>", "Your oldest backup", "!gone.jpg", "!.bashrc", "!editor")
 	if len(photos) != 3 {
 		t.Errorf("the photos are %v", photos)
 	}
@@ -182,7 +187,7 @@ func TestRansomwareSteps(t *testing.T) {
 
 	for _, c := range []struct{ state, suggested, step string }{
 		{"ok", "Eject Backup", "Backup is still connected"},
-		{"waiting", "It’s clean, continue", "(done)"},
+		{"waiting", "The computer has been cleaned", "(done)"},
 	} {
 		s.standIn.set(c.state)
 		s.standIn.status.Problems = problem.List{{Text: "The disk is away.", Hint: advice.Say("Plug it in.")}}
@@ -190,6 +195,48 @@ func TestRansomwareSteps(t *testing.T) {
 		u.sees("Ransomware may be", c.step, "The disk is away.", "!Plug it in.", "!Get files back", "!Back up now")
 		if got := u.suggestion(); !strings.Contains(got, c.suggested) {
 			t.Errorf("%s: the page suggests %s", c.state, got)
+		}
+	}
+
+	// The user plugs the disk in again to continue.
+	u.post("/cleaned", "source", "~")
+	u.sees("Take all your files back")
+	s.standIn.set("ok")
+	u.get("/")
+	if got := u.suggestion(); !strings.Contains(got, "Show the preview") {
+		t.Errorf("after the cleaning, the page suggests %s", got)
+	}
+}
+
+func TestConditionalAdviceIsNotSuggested(t *testing.T) {
+	s := emptySite(t)
+	_, u := s.serveFlows(t, ordinaryUser)
+	s.standIn.set("missing")
+	s.standIn.status.Problems = problem.List{{
+		Kind: problem.MissingDisk, Text: "A disk is missing.",
+		Hint: advice.Say("Mount the disk.").Do("Should it be dead", action.Restore.For("~/card")),
+	}}
+	u.get("/")
+	u.sees("Mount the disk.", "Show the files", "!button primary")
+}
+
+func TestRestoreTestIsEarned(t *testing.T) {
+	now := time.Now()
+	passed := daemon.TaskStatus{Name: "restore_test", LastRun: now, Result: "20 of 20 files verified"}
+	partial := passed
+	partial.Dumps.Warn(problem.Dump, nil, "the dump was not loaded")
+	for want, tasks := range map[string][]daemon.TaskStatus{
+		"without errors": {passed},
+		"Not yet":        {{Name: "restore_test", LastRun: now}},
+		"only in part":   {partial},
+		"it failed":      {passed, {Name: "restore_test", LastRun: now.Add(-time.Hour), Error: "damaged"}},
+	} {
+		var o overviewBody
+		for _, task := range tasks {
+			o.Targets = append(o.Targets, daemon.TargetStatus{Tasks: []daemon.TaskStatus{task}})
+		}
+		if got := o.RestoreTest(); !strings.HasSuffix(got.Text, want) || got.Passed != (want == "without errors") {
+			t.Errorf("got %+v, want %q", got, want)
 		}
 	}
 }

@@ -61,7 +61,7 @@ func TestRewindWithMouse(t *testing.T) {
 	attacked := testfiles.Describe(t, docs)
 	c.Must("coffer", "pause", "off")
 	c.Must("coffer", "backup")
-	b.reads("look encrypted")
+	b.reads("look scrambled")
 	b.open("/") // no update is pending that could replace the link during the click
 
 	// The user looks at the time of the attack, and then takes the suggestion.

@@ -206,7 +206,7 @@ func TestRewindAfterAttack(t *testing.T) {
 	attacked := u.files()
 
 	u.opens("/")
-	u.sees("61 files in Home look encrypted", "!Everything is backed up")
+	u.sees("61 files suddenly look scrambled", "!Everything is backed up")
 	u.opens("/files?path=~/Documents")
 	u.sees("61 encrypted", "!Put back all")
 	u.suggests("See what to do")
@@ -221,7 +221,7 @@ func TestRewindAfterAttack(t *testing.T) {
 	undo := u.undoForm()
 
 	u.opens("/")
-	u.sees("Everything is backed up", "!look encrypted")
+	u.sees("Everything is backed up", "!look scrambled")
 	u.opens("/files?path=~/Documents")
 	u.sees("Review or undo", "Before 61 files were encrypted", "letter 1.txt.locked", "!Put back all")
 
@@ -300,7 +300,7 @@ func TestDismissAlert(t *testing.T) {
 	u.opens("/")
 	u.posts("/dismiss", url.Values{"source": {u.find(`name="source" value="([^"]+)"`)}}, http.StatusSeeOther)
 	u.opens("/")
-	u.sees("!look encrypted", "!Ransomware")
+	u.sees("!look scrambled", "!Ransomware")
 	if alerts := u.Machine().Alerts(); len(alerts) > 0 {
 		t.Errorf("still open: %v", alerts)
 	}

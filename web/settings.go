@@ -99,6 +99,9 @@ func (v settingsView) KeyProblems() problem.List {
 	})
 }
 
+// SheetWorks reports whether there is a recovery sheet, and no problem casts doubt on it.
+func (v settingsView) SheetWorks() bool { return !v.Sheet.IsZero() && sheetWorks(v.Status.Problems) }
+
 // Eras returns the picture of the retention policy.
 func (v settingsView) Eras() []era { return erasOf(v.Settings.Keep) }
 
@@ -106,6 +109,7 @@ func (v settingsView) Eras() []era { return erasOf(v.Settings.Keep) }
 type era struct {
 	Name, Kept string
 	Bars       []column // X is a percentage
+	Loses      bool     // a proposed policy deletes versions from this period
 }
 
 // erasOf draws the policy k, the oldest period first. It returns nil for a policy that the user has written into the
@@ -165,12 +169,15 @@ func valueOf(u *config.User, name string) string {
 	words := map[bool]string{true: "yes", false: "no"}
 	switch name {
 	case "when":
-		return cmp.Or(strings.Join(u.Schedule, ","), "change")
+		return cmp.Or(strings.Join(u.Schedule, ";"), "change")
 	case "mobile":
 		return words[!*u.Power.Metered] // the setting says whether to wait on such a network
 	case "desktop":
 		return words[u.Notify.OnDesktop()]
 	case "keep":
+		if u.Keep.All {
+			return "all"
+		}
 		return presetOf(u.Keep)
 	case "hourly":
 		return words[u.Keep.HourlyDays() > 0]
@@ -188,7 +195,7 @@ func setValue(u *config.User, name, value string) bool {
 	case name == "when" && value == "change":
 		u.Schedule = nil
 	case name == "when":
-		u.Schedule = strings.Split(value, ",")
+		u.Schedule = strings.Split(value, ";") // an entry may contain commas
 	case name == "keep" && preset >= 0:
 		u.Keep = config.KeepRules[preset].Keep.WithHourly(u.Keep.Hourly)
 	case !on && value != "no":
@@ -239,9 +246,15 @@ func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	name, value := r.FormValue("name"), r.FormValue("value")
-	if app.KeepsLess(next.Keep, current.Keep) && r.FormValue("sure") == "" {
-		w.redirect(rw, r, link("/settings/keep", "name", name, "value", value))
-		return nil
+	if app.KeepsLess(next.Keep, current.Keep) {
+		if err := w.checkSession(); err != nil {
+			return err
+		}
+		if r.FormValue("sure") == "" {
+			w.redirect(rw, r, link("/settings/keep", "name", name, "value", value))
+			return nil
+		}
+		w.alertOwner("The time for which old versions are kept was shortened")
 	}
 	if current.Notify.OnDesktop() && !next.Notify.OnDesktop() {
 		if err := w.mayChangeAlerts(); err != nil {
@@ -254,8 +267,19 @@ func (w *Web) changeSetting(rw http.ResponseWriter, r *http.Request) error {
 	if err := w.reload(err); err != nil {
 		return err
 	}
-	w.redirect(rw, r, link("/settings", "saved", name, "was", valueOf(current, name))+"#"+settingSections[name])
+	w.redirect(rw, r, link("/settings", "saved", name, "was", undoValue(current, next, name))+"#"+settingSections[name])
 	return nil
+}
+
+// undoValue returns the value of the named setting that turns next back into current. It returns "" if no control can
+// bring back the whole retention policy, such as 90 days of hourly versions.
+func undoValue(current, next *config.User, name string) string {
+	was := valueOf(current, name)
+	undone := *next
+	if !setValue(&undone, name, was) || app.KeepsLess(undone.Keep, current.Keep) {
+		return ""
+	}
+	return was
 }
 
 // confirmKeep asks before the retention policy becomes shorter.
@@ -264,9 +288,14 @@ func (w *Web) confirmKeep(r *http.Request) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
+
+	before, after := erasOf(current.Keep), erasOf(next.Keep)
+	for i := range min(len(before), len(after)) {
+		after[i].Loses = len(after[i].Bars) < len(before[i].Bars)
+	}
 	return page{Name: "keep", Title: "Keep fewer old versions?", Body: map[string]any{
 		"Name": r.FormValue("name"), "Value": r.FormValue("value"),
-		"Current": current.Keep, "Next": next.Keep, "Before": erasOf(current.Keep), "After": erasOf(next.Keep),
+		"Current": current.Keep, "Next": next.Keep, "Before": before, "After": after,
 	}}, nil
 }
 

@@ -27,7 +27,7 @@ func (s *site) settingsInFile() *config.User {
 
 func TestSettingsAreUndone(t *testing.T) {
 	s := emptySite(t)
-	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.User) { u.Schedule = []string{"08:00", "20:00"} }))
+	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.User) { u.Schedule = []string{"Mon,Thu 06:00", "20:00"} }))
 	_, u := s.serveFlows(t, ordinaryUser, offers...)
 	u.get("/settings")
 	u.sees("!<code>", "!target<", "!Undo")
@@ -43,6 +43,21 @@ func TestSettingsAreUndone(t *testing.T) {
 			t.Errorf("after Undo, %s is %q instead of %q", name, got, before)
 		}
 	}
+}
+
+func TestUndoKeepsNoLess(t *testing.T) {
+	s := emptySite(t)
+	_, u := s.serveFlows(t, ordinaryUser)
+	u.post("/settings", "name", "all", "value", "yes")
+	u.post("/settings", "name", "keep", "value", "year", "sure", "1")
+	u.post("/settings", "name", "keep", "value", u.find(`id="undo" name="value" value="([^"]+)"`))
+	if keep := s.settingsInFile().Keep; !keep.All {
+		t.Errorf("after Undo, the policy is %v", keep)
+	}
+
+	testfiles.Must(t, config.Edit(s.Machine().File, func(u *config.User) { u.Keep = config.Keep{Hourly: new(90)} }))
+	u.post("/settings", "name", "hourly", "value", "no", "sure", "1")
+	u.sees("Saved", "!Undo")
 }
 
 func TestKeepingLessAsksFirst(t *testing.T) {
@@ -119,6 +134,9 @@ func TestOldSessionKeepsAlerts(t *testing.T) {
 			if got := u.post(path, "name", "desktop", "value", "no", "sure", "1"); got.Code != http.StatusForbidden || s.state() != before {
 				t.Errorf("%s: status %d", path, got.Code)
 			}
+		}
+		if got := u.post("/settings", "name", "keep", "value", "month", "sure", "1"); got.Code != http.StatusForbidden {
+			t.Errorf("keeping less: status %d", got.Code)
 		}
 	})
 }

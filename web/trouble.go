@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,7 +31,7 @@ type step struct {
 
 // remedyFor lays out the advice for p. The most common causes have steps of their own, because a hint that the service
 // has read from its state file has lost its actions, and would show terminal commands.
-func (w *Web) remedyFor(p problem.Problem) (r remedy) {
+func (w *Web) remedyFor(p problem.Problem, targets []daemon.TargetStatus) (r remedy) {
 	retry := step{Title: "Try again", Text: "coffer also tries again by itself.", Button: &button{Text: "Try again", Post: "/backup"}}
 	switch {
 	case p.Kind == problem.Sheet:
@@ -63,29 +64,29 @@ func (w *Web) remedyFor(p problem.Problem) (r remedy) {
 		r = w.remedyFrom(p.Hint)
 		retries := []problem.Kind{problem.Late, problem.Failing, problem.CommandFailed, problem.Busy, problem.NewerFormat}
 		offered := slices.ContainsFunc(r.Steps, func(s step) bool { return s.Button != nil && s.Button.Post == "/backup" })
-		if slices.Contains(retries, p.Kind) && !offered && !strings.HasPrefix(p.ID, "away") {
+		unplugged := slices.ContainsFunc(targets, func(t daemon.TargetStatus) bool {
+			return t.Name == p.Target && !t.Here && !t.Seen.IsZero()
+		})
+		if slices.Contains(retries, p.Kind) && !offered && !unplugged {
 			r.Steps = append(r.Steps, retry)
 		}
 	}
 	return r
 }
 
-// remedyFrom numbers the steps of a hint, except for later ones that apply only under a condition.
-func (w *Web) remedyFrom(hint advice.Hint) (r remedy) {
-	for i, s := range hint {
-		conditional := strings.HasPrefix(s.Text, "If ") || strings.HasPrefix(s.Text, "Or ") || strings.HasSuffix(s.Text, "?")
-		continuesAside := len(r.Asides) > 0 && strings.HasPrefix(s.Text, "Then ")
-		switch {
-		case (conditional && i > 0) || continuesAside:
-			r.Asides = append(r.Asides, s)
-		case s.Action.IsZero():
-			r.Steps = append(r.Steps, step{Text: s.Text})
-		default:
-			b := w.buttonFor(s.Action)
-			r.Steps = append(r.Steps, step{Text: cmp.Or(s.Text, b.Text), Button: &b})
-		}
+// remedyFrom makes the first step of a hint the thing to do. The others become asides, because they may apply only under
+// a condition, such as a dead disk, and so must never have the primary button.
+func (w *Web) remedyFrom(hint advice.Hint) remedy {
+	if len(hint) == 0 {
+		return remedy{}
 	}
-	return r
+
+	first := step{Text: hint[0].Text}
+	if !hint[0].Action.IsZero() {
+		first.Button = new(w.buttonFor(hint[0].Action))
+		first.Text = cmp.Or(first.Text, first.Button.Text)
+	}
+	return remedy{Steps: []step{first}, Asides: hint[1:]}
 }
 
 // Suggested returns the index of the step with the primary button, or -1.
@@ -110,6 +111,7 @@ type attack struct {
 	Before    time.Time             // of the oldest backup that the alerts go back to
 	Disks     bool                  // some backups are on a removable disk
 	Connected []daemon.TargetStatus // the disks that are still plugged in
+	Cleaned   bool                  // the user has said so since the latest alert began
 	Bars      []column              // the latest backups of the first alert's folder, oldest first
 }
 
@@ -125,6 +127,8 @@ func (w *Web) attackOf(alerts []change.Alert, st daemon.Status) *attack {
 	}
 
 	a := &attack{Alerts: alerts, Before: alerts[0].Before.Time, Bars: changesChart(alerts[0], w.config.Activity())}
+	cleaned := w.cleaned.Load()
+	a.Cleaned = cleaned != nil && !slices.ContainsFunc(alerts, func(x change.Alert) bool { return x.Time.After(*cleaned) })
 	for _, alert := range alerts {
 		a.Files += alert.Files
 		if alert.Before.Time.Before(a.Before) {
@@ -138,6 +142,20 @@ func (w *Web) attackOf(alerts []change.Alert, st daemon.Status) *attack {
 		}
 	}
 	return a
+}
+
+// confirmCleaned records that the user has had the computer cleaned, and leads to the preview for the alert in the form
+// field "source". From then on, the overview no longer asks to eject the disk, which the user now has to plug in.
+func (w *Web) confirmCleaned(rw http.ResponseWriter, r *http.Request) error {
+	next := "/"
+	for _, a := range w.config.Machine().Alerts() {
+		if a.Source == r.FormValue("source") {
+			w.cleaned.Store(new(time.Now()))
+			next = rewindLink(a.Source, a.Before.ID)
+		}
+	}
+	w.redirect(rw, r, next)
+	return nil
 }
 
 // changesChart draws how many files each of the latest backups has saved, and marks those since the attack began. It

@@ -31,6 +31,7 @@ import (
 	"context"
 	"maps"
 	"net/http"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
@@ -70,6 +71,9 @@ type Web struct {
 
 	folders       snapshot.FolderCache
 	folderTimeout time.Duration // of the search for deleted files, for which a page waits
+
+	// cleaned is when the user last said that the ransomware has been removed. After a restart, the overview asks again.
+	cleaned atomic.Pointer[time.Time]
 }
 
 // New returns the web UI for c. It does not open a listener.
@@ -108,6 +112,7 @@ func (w *Web) routes() http.Handler {
 		"POST /pause":           w.do(w.pause, "/"),
 		"POST /resume":          w.do(w.resume, "/"),
 		"POST /eject":           w.do(w.eject, "/?done=ejected"),
+		"POST /cleaned":         w.confirmCleaned,
 		"GET /files":            w.show(w.browse),
 		"GET /files/file":       w.show(w.file),
 		"GET /files/image":      w.image,
