@@ -127,7 +127,7 @@ func TestOnlyAMouse(t *testing.T) {
 	// The icon also starts a service that does not run.
 	l.alice.Sh(`rm -r Letters; coffer backup; systemctl --user stop coffer`)
 	l.clicksIcon()
-	l.clicks("Restore")
+	l.clicks("Files")
 	l.clicks("Home")
 	l.clicks("Letters")
 	l.sees(`The folder "Letters" was deleted`)
@@ -160,7 +160,7 @@ func TestOnlyAMouse(t *testing.T) {
 func (l *laptop) makesSheetsForHeirs() {
 	l.t.Helper()
 	l.clicks("Settings")
-	l.clicks("Sheets for your family")
+	l.clicks("Set up") // the sheets for the family come before the phone
 	l.sees("Name three people")
 	l.types("Alice", "Anna, 555 0101", "Ben, 555 0102", "Cleo, 555 0103", "in my desk")
 	l.clicks("Continue")

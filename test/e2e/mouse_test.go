@@ -149,7 +149,7 @@ func (m *mouse) recovers(lines []string) {
 
 	m.sees("Your files are back")
 	m.clicks("Show my backups")
-	m.sees("Restore files")
+	m.sees("Get files back")
 	m.count("the recovery", 6, 4)
 }
 
