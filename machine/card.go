@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -48,7 +49,8 @@ func cardSum(card client.Card) uint32 { return crc32.ChecksumIEEE([]byte(card.Co
 
 // DiskHoldsCard reports whether coffer has stored the card on one of the backup disks. It reads only local state.
 func (m *Machine) DiskHoldsCard(card client.Card) bool {
-	holds := func(t *Target) bool { return t.State().Card == cardSum(card) }
+	// A bucket or server never gets the card, but after a move it inherits the state of a disk that had it.
+	holds := func(t *Target) bool { return t.URL == "" && t.State().Card == cardSum(card) }
 	return !m.Settings.Vault.CardApart && slices.ContainsFunc(m.Targets(), holds)
 }
 
@@ -57,7 +59,8 @@ func (m *Machine) DiskHoldsCard(card client.Card) bool {
 func saveCard(ctx context.Context, t *Target, card client.Card, trust time.Duration) error {
 	state := t.State()
 	forbidden := t.URL != "" || t.Machine.Settings.Vault.CardApart
-	seenRecently := state.Card == cardSum(card) && time.Since(time.Unix(state.CardSeen, 0)).Abs() < trust
+	isCurrent := state.Card == cardSum(card) && state.CardAddress == card.Address
+	seenRecently := isCurrent && time.Since(time.Unix(state.CardSeen, 0)).Abs() < trust
 	if forbidden || seenRecently || (state.Card == 0 && !IsLocal(t.Target)) {
 		return nil
 	}
@@ -80,8 +83,17 @@ func saveCard(ctx context.Context, t *Target, card client.Card, trust time.Durat
 	}
 	return t.Update(func(s *State) {
 		s.Card = cardSum(card)
+		s.CardAddress = card.Address
 		s.CardSeen = time.Now().Unix()
 	})
+}
+
+// hasOldCard reports whether the disk has a card that no longer works, because its code was replaced or it lists none
+// of the servers on the current card.
+func (s State) hasOldCard(current client.Card) bool {
+	isCurrent := func(server string) bool { return slices.Contains(strings.Split(current.Address, ","), server) }
+	hasMoved := s.CardAddress != "" && !slices.ContainsFunc(strings.Split(s.CardAddress, ","), isCurrent)
+	return s.Card != 0 && (s.Card != cardSum(current) || hasMoved)
 }
 
 // OldCards warns about each backup disk that holds an outdated card (the vault's address and a secret code). The
@@ -90,7 +102,7 @@ func saveCard(ctx context.Context, t *Target, card client.Card, trust time.Durat
 func (m *Machine) OldCards(card client.Card) problem.List {
 	var f problem.List
 	for _, t := range m.Targets() {
-		if sum := t.State().Card; sum != 0 && sum != cardSum(card) && !m.Settings.Vault.CardApart {
+		if t.URL == "" && t.State().hasOldCard(card) && !m.Settings.Vault.CardApart {
 			f.Warn(problem.Vault, advice.Do("Plug it in. If it is lost", action.RemoveTarget.For(t.Name)).Say(report.StayUnplugged),
 				"%q still has the old card", t.Name)
 		}

@@ -123,6 +123,8 @@ type State struct {
 
 	Card     uint32 `json:"card,omitzero"`      // checksum of the code of the card that the disk has
 	CardSeen int64  `json:"card_seen,omitzero"` // when this machine has last compared it, in Unix time
+
+	CardAddress string `json:"card_address,omitempty"` // the servers on that card, separated by commas
 }
 
 // none is the zero ID, meaning unknown.

@@ -356,6 +356,22 @@ func TestKeyReplaceFlow(t *testing.T) {
 	}).ends(t, exitOK)
 }
 
+// A bucket never gets the card, so a move from the only disk must ask for it on paper.
+func TestCardAfterMoveToBucket(t *testing.T) {
+	need.Slow(t)
+	p, s3 := ready(t), testminio.Start(t)
+	p.flow(invitedBy(testvault.New(t, 1).Invite(), nil), "page", "friends", "join").ends(t, exitOK)
+	p.sheetIs("")
+
+	var paper printer
+	sc := script{whereTo: clicks("Online storage"), "Online storage": enters(s3.Endpoint+"/moved", s3.Access, s3.Secret), "": paper.answers}
+	run := p.flow(sc, "page", "target", "move").ends(t, exitOK)
+	if !slices.Contains(run.titles(), "Put your card on paper") {
+		t.Errorf("the move has shown only %q", run.titles())
+	}
+	p.sheetIs("")
+}
+
 // With three friends, the founder's card becomes stale.
 func TestFoundersCard(t *testing.T) {
 	need.Slow(t)
