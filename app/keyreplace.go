@@ -11,6 +11,7 @@ import (
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/ask"
+	"coffer/internal/config"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/internal/problem"
@@ -68,7 +69,12 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 			a.detail("But with it, they could also act as you among the friends who protect your password.")
 			a.detail("This only ends when most of them have invited your new key and entered its confirmation code.")
 		}
-		sure, err := a.sure(ctx, "Make a new key", "Keep my key", "Make a new key?")
+		decide := a.sure
+		if wasAttacked(m) {
+			decide = a.yes
+		}
+		sure, err := decide(ctx, "Make a new key", "Keep my key", "Make a new key?\n"+
+			"Do this after ransomware or a theft. You will print a new recovery sheet.")
 		if err != nil {
 			return nil, err
 		}
@@ -95,6 +101,15 @@ func (a *App) ReplaceKey(ctx context.Context, m *machine.Machine, f *ReplaceKeyO
 		answer.Card = f.Password.registration.Card.String()
 	}
 	return &answer, err
+}
+
+// wasAttacked reports whether a rewind has closed a ransomware alert. It only selects the suggested answer, so an
+// unreadable record counts as none.
+func wasAttacked(m *machine.Machine) bool {
+	return slices.ContainsFunc(m.Settings.Folders, func(f config.Folder) bool {
+		r, err := m.Journal().Read(f.Name)
+		return err == nil && r.Rewind != nil
+	})
 }
 
 // explainNewKey says what a new key costs, and what it does not protect.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -163,10 +164,10 @@ func (a *App) reviewCommands(ctx context.Context, m *machine.Machine, f *Recover
 }
 
 // commandsIn describes each command that u makes coffer run, in one line. Quoting keeps a forged command from hiding
-// behind control characters.
+// behind control characters, or behind a quotation mark in the name of its folder.
 func commandsIn(u *config.User) (lines []string) {
 	for _, f := range u.Folders {
-		source := human.Line(f.Name)
+		source := strconv.Quote(f.Name)
 		if f.User != "" {
 			source += fmt.Sprintf(", as %q", f.User)
 		}
@@ -373,7 +374,7 @@ func (a *App) putBack(ctx context.Context, m *machine.Machine, f *RecoverOptions
 		human.Count(files, "file"), human.Size(bytes), shownTime(last))
 	if f.asks {
 		yes, err := a.yes(ctx, "Put my files back", "Do it later", "Put your files back now?\n"+contents+
-			` If a different file is in the way, coffer moves it to the folder "Replaced".`)
+			` Nothing here is deleted. If a different file is in the way, coffer moves it to the folder "Replaced".`)
 		if err != nil {
 			return filesBack{}, err
 		}

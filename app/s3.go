@@ -167,7 +167,8 @@ func (a *App) claimEndpoint(ctx context.Context, m *machine.Machine, takeOver bo
 	}
 	if !takeOver {
 		a.warn("%v", err)
-		if takeOver, err = a.yes(ctx, "Continue here", "Leave it running", "Stop it and continue with its objects here?"); err != nil || !takeOver {
+		takeOver, err = a.sure(ctx, "Continue here", "Leave it running", "Stop it and continue with its objects here?")
+		if err != nil || !takeOver {
 			return cmp.Or(err, errors.New("nothing was changed"))
 		}
 	}
