@@ -5,6 +5,7 @@ import (
 
 	"coffer/backup/report"
 	"coffer/internal/action"
+	"coffer/internal/advice"
 	"coffer/internal/ask"
 )
 
@@ -62,6 +63,7 @@ func Offers(configFile string) []ask.Offer {
 			Button:  "Invite someone",
 			Flow:    Flow(configFile, (*App).inviteFlow),
 			Secret:  "An invitation",
+			Remedy:  advice.Do("If that was not you, take it back", action.RemoveFriend),
 		},
 		{
 			Actions: []action.Action{action.MakeHeirSheets, action.TryHeirSheet, action.PrintHeirSheet,

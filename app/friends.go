@@ -249,6 +249,15 @@ func (a *App) Invite(ctx context.Context, m *machine.Machine, name string) (*Inv
 	return &Invitation{i.Name, i.Access.String(), i.Expires.UTC()}, nil
 }
 
+// addressOrBlank validates a field for the optional address of a server.
+func addressOrBlank(text string) error {
+	if text == "" {
+		return nil
+	}
+	_, err := protocol.HostPort(text)
+	return err
+}
+
 // inviteFlow is the web UI's equivalent of "coffer friends invite". It shows the invitation as a secret.
 func (a *App) inviteFlow(ctx context.Context) error {
 	m, err := a.Open()
@@ -268,8 +277,9 @@ func (a *App) inviteFlow(ctx context.Context) error {
 	var i *client.Invitation
 	err = ask.Steps(ctx, ask.Step{Run: func(ctx context.Context) error {
 		name, err := a.question(ctx, ask.Question{
-			Title:  "Who do you want to invite?",
-			Text:   "They can then protect their own backups with a password. Your server never sees their files or their password.",
+			Title: "Who do you want to invite?",
+			Text: "They can then protect their own backups with a password. Your server never sees their files or their password. " +
+				"They still have to trust you, because with their disk and the only server you could try passwords without a limit.",
 			Fields: []ask.Field{{Label: "First name", Example: "Ben", Check: required}},
 			Button: "Make the invitation",
 		})
@@ -281,7 +291,7 @@ func (a *App) inviteFlow(ctx context.Context) error {
 				Title: fmt.Sprintf("How does %s reach your server?", name.First()),
 				Text: "Leave this empty if you live in the same home. Otherwise, enter the server's name in a private network " +
 					"such as Tailscale, or the public address of a router that forwards port " + protocol.DefaultPort + " to it.",
-				Fields: []ask.Field{{Label: "Address, or blank for the same home"}},
+				Fields: []ask.Field{{Label: "Address, or blank for the same home", Check: addressOrBlank}},
 				Button: "Make the invitation",
 			})
 			return address.First(), err

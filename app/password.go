@@ -235,6 +235,10 @@ func (a *App) showCard(ctx context.Context, f *PasswordOptions, m *machine.Machi
 			a.say("Because of those tries, you have a new card. The old one no longer works.")
 		}
 		err = a.completeSheet(ctx, m, f.newCard())
+		isOnline := func(t *machine.Target) bool { return t.URL != "" }
+		if card := f.newCard(); err == nil && card != nil && m.DiskHoldsCard(*card) && slices.ContainsFunc(m.Targets(), isOnline) {
+			a.next(advice.Do("To use your password even if your backup disk is lost, print your card", action.PrintSheet))
+		}
 	} else if card := f.newCard(); card != nil {
 		a.reportNewCard(f, m.Settings)
 		err = sheet.RecordCard(m.Settings.StateDir, sheet.CardPageOf(m, *card))

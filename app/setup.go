@@ -431,8 +431,8 @@ func (a *App) noteFullDiskAccess() {
 // choicePassword is offered next to the recovery sheet, so that a setup without a password needs no further question.
 var choicePassword = ask.Choice{
 	Value: "password", Name: "Add a password first", Icon: "locked",
-	Detail: "Get your files back without the sheet. You need an invitation from someone with a coffer server, " +
-		"or a server of your own.",
+	Detail: "With your backup disk, it opens your files without the sheet. You need an invitation from someone with a " +
+		"coffer server, or a server of your own.",
 }
 
 // chooseUnlockMethods sets up and returns the key's unlock methods: a paper key and, optionally, a password. The paper

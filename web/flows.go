@@ -112,7 +112,7 @@ func (w *alertingFrontend) Ask(ctx context.Context, s ask.Screen) (ask.Answer, e
 func (w *alertingFrontend) reportSecret(what string) {
 	if !w.shown {
 		w.shown = true
-		w.alert(what, action.ReplaceKey)
+		w.alert(what, w.offer.Remedy.Or(advice.Do(notYou, action.ReplaceKey)))
 	}
 }
 
@@ -121,12 +121,14 @@ func (w *alertingFrontend) checkTargets() {
 	now := fingerprintTargets(w.service.Machine().File)
 	if now != w.targets {
 		w.targets = now
-		w.alert("A backup target was changed", action.ListTargets)
+		w.alert("A backup target was changed", advice.Do(notYou, action.ListTargets))
 	}
 }
 
-func (w *alertingFrontend) alert(what string, remedy action.Action) {
-	w.service.Alert(what+" in a browser", advice.Do("If that was not you", remedy))
+const notYou = "If that was not you"
+
+func (w *alertingFrontend) alert(what string, remedy advice.Hint) {
+	w.service.Alert(what+" in a browser", remedy)
 }
 
 // fingerprintTargets returns a hash of the targets in a configuration file, including their access keys.

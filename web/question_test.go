@@ -45,7 +45,7 @@ func TestInPlainWords(t *testing.T) {
 		"Remove ~/Pictures/2019 from the backups": "Remove Pictures/2019 from the backups",
 		"Delete 2 backups of ~, from today":       "Delete 2 backups of Home, from today",
 		"~/a and ~":                               "a and Home",
-		`Before ~/db: "rm \" ~/x"`:                `Before db: "rm \" ~/x"`,
+		`Before "a\"b": "rm \" ~/x"`:              `Before "a\"b": "rm \" ~/x"`,
 		"~anna and notes.txt~ stay":               "~anna and notes.txt~ stay",
 	} {
 		if got := inPlainWords(text); got != want {
@@ -154,6 +154,8 @@ func TestInviteInService(t *testing.T) {
 	anna.starts("friends invite")
 	anna.answers("Ben")
 	anna.sees("How does Ben reach your server?")
+	anna.answers("not an address")
+	anna.sees("How does Ben reach your server?", "aria-invalid")
 	anna.answers("")
 	invitation := anna.find(`Invitation</dt><dd><code>([^<]+)`)
 	code := invitation[strings.LastIndex(invitation, " ")+1:]

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"coffer/internal/action"
+	"coffer/internal/advice"
 )
 
 // Results of a [Flow], besides nil, [context.Canceled] and a failure.
@@ -34,6 +35,9 @@ type Offer struct {
 
 	// Secret is the subject of the sentence "… was shown in a browser". The default is "Your key".
 	Secret string
+
+	// Remedy tells the owner what to do if someone else has seen that secret. The default is to replace the key.
+	Remedy advice.Hint
 }
 
 // Name returns the CLI subcommand that corresponds to o, such as "target add".

@@ -112,7 +112,6 @@ var (
 		Name:   "A card and a password",
 		Detail: "The card has a code and addresses.",
 		Icon:   "card",
-		Rare:   true,
 	}
 )
 
@@ -153,7 +152,9 @@ func (d *Dialog) Keys(ctx context.Context) ([]seal.Key, error) {
 // contacts it.
 func (d *Dialog) askMethod(ctx context.Context) (string, error) {
 	passwords, _ := d.cardsOnDisk()
-	choices := slices.Concat([]ask.Choice{bySheet, byHeirs}, passwords, []ask.Choice{byCard})
+	printedCard := byCard
+	printedCard.Rare = len(passwords) > 0
+	choices := slices.Concat([]ask.Choice{bySheet, byHeirs}, passwords, []ask.Choice{printedCard})
 
 	q := ask.Question{
 		Title:    "How can you open the backups?",

@@ -146,7 +146,7 @@ func Protection(r *client.Report) string {
 		return "Your server protects your password. Anyone with this server plus your card or a backup disk can guess it."
 	}
 	return fmt.Sprintf("%s's server protects your password. "+
-		"If %[1]s ever gets your card or a backup disk, %[1]s can guess it.", names[0])
+		"If %[1]s ever gets your card or a backup disk, %[1]s can try to guess it without a limit.", names[0])
 }
 
 // blocked warns about each vault server that is preventing coffer from renewing the password, that is, from
