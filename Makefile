@@ -302,7 +302,7 @@ stored-target: need-reader $(TOOLS)/minio ## write testdata/releases/VERSION, on
 pictures: need-full ## save screenshots of the web UI and the wizard in .cache/pictures: wide and narrow, light and dark
 	mkdir -p .cache/pictures
 	COFFER_SCREENSHOTS=$(CURDIR)/.cache/pictures go test -count=1 -timeout 40m \
-		-run 'TestBrowser$$|TestFamily|TestRewindViews|TestWizardInChromium|TestSetupAndRecoveryInChromium|TestShareAndMove' ./web
+		-run 'TestBrowser$$|TestFamily|TestRewindViews|TestWizardInChromium|TestSetupAndRecoveryInChromium|TestShareAndMove|TestMakeRoomInChromium|TestSetupWithPassword' ./web
 
 .PHONY: recording
 recording: need-demo ## record docs/images/recovery.svg from a real session

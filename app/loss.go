@@ -24,6 +24,8 @@ type deletion struct {
 	losses []targetLoss
 	notes  []string
 	effect string // may be empty
+
+	rewrites bool // see [ask.Deletion.Rewrites]
 }
 
 // targetLoss is what the target with this name loses.
@@ -38,6 +40,9 @@ func (d deletion) lines() (lines []string) {
 		lines = append(lines, describeLoss(l.target, l.Loss)...)
 	}
 	lines = append(lines, d.notes...)
+	if d.rewrites {
+		lines = append(lines, "These backups then count as stored today, so a recovery after a theft must not go back further.")
+	}
 	if d.effect != "" {
 		lines = append(lines, d.effect)
 	}
@@ -46,7 +51,7 @@ func (d deletion) lines() (lines []string) {
 
 // parts returns the explanation as the web UI shows it.
 func (d deletion) parts() *ask.Deletion {
-	parts := &ask.Deletion{Effect: d.effect}
+	parts := &ask.Deletion{Effect: d.effect, Rewrites: d.rewrites}
 	for _, l := range d.losses {
 		add := func(files room.Files, permanent bool, title, text string) {
 			if files.Count == 0 {
@@ -83,6 +88,14 @@ func (d deletion) parts() *ask.Deletion {
 	return parts
 }
 
+// button returns the label of the button that carries the deletion out.
+func (d deletion) button() string {
+	if len(d.losses) == 1 && d.losses[0].Gone.Count > 0 {
+		return "Delete and lose " + human.Count(d.losses[0].Gone.Count, "file")
+	}
+	return "Delete permanently"
+}
+
 const otherKeyNote = "Backups with different keys cannot be compared, so the newer ones may have some of these files."
 
 // confirmDeletion explains a deletion, and returns nil if the user agrees or has passed --yes. The error is errDeclined
@@ -103,7 +116,7 @@ func (a *App) confirmDeletion(ctx context.Context, yes bool, d deletion) error {
 	sure, err := ask.Decide(ctx, a.Frontend, ask.Decision{
 		Title:    d.title,
 		Text:     strings.Join(lines, "\n") + "\nSay no if you see files that you did not delete or change yourself.",
-		Accept:   "Delete permanently",
+		Accept:   d.button(),
 		Decline:  "Keep my backups",
 		Deletion: d.parts(),
 	})
@@ -169,6 +182,22 @@ func summarizeLoss(l room.Loss) string {
 		return "No file's content is lost."
 	}
 	return "You lose the backups of " + human.And(texts) + "."
+}
+
+// briefLoss describes a loss in a few words. It returns a warning if this computer has no copy of what is lost, and
+// otherwise a remark.
+func briefLoss(l room.Loss) (warning, remark string) {
+	switch {
+	case l.Gone.Count > 0:
+		return "loses " + human.Count(l.Gone.Count, "file") + " permanently", ""
+	case l.Versions.Count > 0:
+		return "loses " + human.Count(l.Versions.Count, "earlier version") + " permanently", ""
+	case l.Unknown:
+		return "may lose files", ""
+	case l.Unchanged.Count > 0:
+		return "", "The files stay on this computer."
+	}
+	return "", "No file's content is lost."
 }
 
 // examplesOf lists paths, with an ellipsis if there are more in all.

@@ -290,9 +290,12 @@ func (a *App) confirmPurge(ctx context.Context, holders []*machine.Target, path,
 	}
 
 	d := deletion{
-		title:  fmt.Sprintf("Remove %s from %s?", name, where),
-		notes:  []string{"These backups then count as stored today, so a recovery after a theft must not go back further."},
-		effect: "This cannot be undone.",
+		title:    fmt.Sprintf("Remove %s from %s?", name, where),
+		rewrites: true,
+		effect:   "This cannot be undone.",
+	}
+	if o.forRoom && !o.Exclude && willBeBackedUp(holders[0].Machine, path) {
+		d.notes = []string{"You keep backing it up, so the next backup will fill this space again."}
 	}
 	if o.frees > 0 {
 		d.effect = fmt.Sprintf("This frees about %s. It cannot be undone.", human.Size(o.frees))

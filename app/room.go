@@ -254,6 +254,7 @@ func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, 
 
 func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string, choices []room.Choice) (room.Choice, error) {
 	var shown []ask.Choice
+	risky := 0
 	for i, c := range choices {
 		d := describeChoice(t, c)
 		choice := ask.Choice{Value: strconv.Itoa(i), Name: d.Text, Icon: "trash", Rare: !c.Recommended()}
@@ -263,17 +264,25 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 			choice.Detail = "Nothing is deleted."
 			choice.Icon = "disk"
 		}
-		if c.Loss.Any() {
-			choice.Warning = "loses files"
+		if c.Kind == room.Expired {
+			choice.Detail += " This starts at once."
+		}
+		if choice.Rare {
+			const listed = 3
+			risky++
+			choice.Folded = risky > listed
+			choice.Frees = d.Bytes
+			choice.Warning, choice.Brief = briefLoss(c.Loss)
 		}
 		shown = append(shown, choice)
 	}
 
 	answer, err := a.question(ctx, ask.Question{
 		Title:   "Make room",
-		Text:    summary + " Only expired backups are deleted without another question.",
+		Text:    summary,
 		Choices: ask.Among(shown...),
-		Others:  "Or delete backups that coffer would keep",
+		Others:  "Or delete backups that coffer would keep. You will see what is lost first.",
+		More:    "More ways to make room",
 	})
 	value := answer.First()
 	if err != nil {

@@ -97,7 +97,7 @@ func (a *App) printPage(ctx context.Context, page sheetPage) error {
 		return err
 	}
 
-	const text = "Then type these from the paper to confirm that it is readable."
+	const text = "Afterwards, type two things from the paper to confirm that it is readable."
 	_, err = a.question(ctx, ask.Question{
 		Title:  "Print the sheet",
 		Text:   strings.TrimSpace(text + "\n" + page.unprintableNote()),
@@ -150,7 +150,7 @@ func keyScreens(settings *config.User, key seal.Key) sheetPage {
 		words:   words,
 		pdf:     func() ([]byte, error) { return words.KeyPDF(key) },
 		title:   "Make your recovery sheet",
-		why:     "If this computer is lost, only this sheet opens your backups. Nobody can replace it for you.",
+		why:     "If this computer is lost, this sheet opens your backups. Nobody can replace it for you.",
 		printed: lineField(typedLine, key),
 		write: ask.Question{
 			Title:  "Write these four lines on paper",

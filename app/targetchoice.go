@@ -214,6 +214,7 @@ func listTargetChoices(ctx context.Context, menu diskMenu) (all []ask.Choice) {
 	}
 
 	for _, p := range targetKinds {
+		p.choice.Folded = true
 		all = append(all, p.choice)
 	}
 	return all
@@ -232,7 +233,7 @@ func (a *App) askTarget(ctx context.Context, question string, menu diskMenu, acc
 	list := ask.Question{
 		Title:    question,
 		Choices:  func() []ask.Choice { return listTargetChoices(ctx, menu) },
-		Others:   "Somewhere else",
+		More:     "Somewhere else",
 		Shortcut: func(line string) (string, bool) { return typedPrefix + line, strings.ContainsAny(line, `/\:`) },
 	}
 	if menu.need > 0 {

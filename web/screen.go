@@ -21,8 +21,8 @@ import (
 // screenView is the template data for a screen.
 type screenView struct {
 	screen
-	Cards, Rare []choiceView
-	Rail        bool // the steps are listed beside the screen
+	Cards, Rare, Folded []choiceView
+	Rail                bool // the steps are listed beside the screen
 
 	// These fields belong to a question.
 	Fields  []fieldView
@@ -86,9 +86,12 @@ func liveView(s screen) screenView {
 	}
 
 	for _, c := range s.Question.Choices() {
-		if c.Rare && c.Value != "" {
+		switch {
+		case c.Folded:
+			v.Folded = append(v.Folded, choiceView{Choice: c})
+		case c.Rare && c.Value != "":
 			v.Rare = append(v.Rare, choiceView{Choice: c})
-		} else {
+		default:
 			v.Cards = append(v.Cards, choiceView{c, fitOf(c)})
 		}
 	}
@@ -226,6 +229,11 @@ func (v screenView) Title() string {
 		return v.Result.Title
 	}
 	return cmp.Or(v.Work.What, "One moment, please")
+}
+
+// ListsDisks reports whether the choices include a connected disk.
+func (v screenView) ListsDisks() bool {
+	return slices.ContainsFunc(v.Cards, func(c choiceView) bool { return c.Size > 0 })
 }
 
 // Deletion returns what the open question would delete, or nil.

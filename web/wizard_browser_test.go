@@ -205,8 +205,8 @@ func (o *tour) places() []ask.Choice {
 		}
 	}
 	return append(all,
-		ask.Choice{Value: "bucket", Name: "Online storage (S3 bucket)", Icon: "cloud", Rare: true},
-		ask.Choice{Value: "folder", Name: "A folder", Icon: "folder", Rare: true})
+		ask.Choice{Value: "bucket", Name: "Online storage (S3 bucket)", Icon: "cloud", Folded: true},
+		ask.Choice{Value: "folder", Name: "A folder", Icon: "folder", Folded: true})
 }
 
 func (o *tour) run(ctx context.Context, f ask.Frontend) error {
@@ -243,7 +243,7 @@ func (o *tour) run(ctx context.Context, f ask.Frontend) error {
 	err = ask.Steps(ctx,
 		step("Files", &o.folders, ask.Question{Title: "Which folders?", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folders}}}),
 		step("Backup disk", &o.place,
-			ask.Question{Title: "Where should the backups go?", Text: "Your files need 212 GB.", Choices: o.places, Others: "Somewhere else"},
+			ask.Question{Title: "Where should the backups go?", Text: "Your files need 212 GB.", Choices: o.places, More: "Somewhere else"},
 			ask.Question{Title: "A folder", Fields: []ask.Field{{Label: "Folder", Kind: ask.Folder}}}),
 		step("Recovery sheet", new(ask.Answer), paper, write, again))
 	if err != nil {
@@ -315,8 +315,10 @@ func testWizard(t *testing.T, b fullBrowser) {
 	p.sees("folders", "Also chosen")
 	p.send("")
 
-	// A disk appears, and the focus stays.
+	// A disk appears, but the section stays open and keeps the focus.
 	p.sees("no-disk", "Plug in a USB disk")
+	p.goTo("Somewhere else")
+	p.keys("\r")
 	p.goTo("A folder")
 	o.plugged.Store(true)
 	p.sees("disks", "STICK")

@@ -47,6 +47,9 @@ type Question struct {
 	// Others is the heading of the rare choices in the web UI. It may be empty.
 	Others string
 
+	// More labels the closed section in which the web UI lists the choices that are [Choice.Folded].
+	More string
+
 	// Decision is set by [Decide].
 	Decision *Decision
 
@@ -81,6 +84,7 @@ type Choice struct {
 	Warning string // such as "too small"
 	Icon    string // the name of one of the web UI's icons
 	Rare    bool   // the web UI makes it less prominent
+	Folded  bool   // the web UI hides it under [Question.More]
 	Prints  bool   // leads to a [Paper]; omitted by front ends that cannot show one
 
 	// Suggested marks the one choice that coffer recommends, which must not lose anything.
@@ -88,6 +92,10 @@ type Choice struct {
 
 	Used, Size int64 // bytes of a disk; 0 if unknown
 	Need       int64 // bytes that the backups would take on it; 0 if unknown
+
+	// For a choice that deletes backups, the web UI shows these two in place of Detail.
+	Frees int64  // bytes
+	Brief string // a few words about the effect; may be empty
 
 	typed string // replaces Name in a terminal
 }

@@ -51,6 +51,9 @@ type Deletion struct {
 	Effect string // what the deletion achieves
 	Losses []Loss // the worst first
 	Notes  []string
+
+	// Rewrites means that the remaining backups are stored anew, so a recovery from before a theft will not use them.
+	Rewrites bool
 }
 
 // Loss is a set of files that can no longer be restored from a target.

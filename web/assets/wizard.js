@@ -43,6 +43,7 @@ addEventListener("click", (e) => {
 
 // replacePart shows the content of next in part. The focus stays on its button.
 function replacePart(part, next) {
+  if (part?.querySelector("details[open]")) next.querySelector("details")?.setAttribute("open", "");
   if (!part || part.innerHTML === next.innerHTML) return;
 
   // A bar that stays in place can glide to its new value.
@@ -52,7 +53,7 @@ function replacePart(part, next) {
   const focused = part.contains(document.activeElement) && document.activeElement;
   part.replaceChildren(...next.childNodes);
   if (!focused) return;
-  const same = [...part.querySelectorAll("button")].find((button) => button.value === focused.value);
+  const same = [...part.querySelectorAll("button, summary")].find((button) => button.value === focused.value);
   if (same) same.focus({ preventScroll: true });
   else focusStart();
 }
