@@ -128,12 +128,11 @@ func TestOnlyAMouse(t *testing.T) {
 	l.alice.Sh(`rm -r Letters; coffer backup; systemctl --user stop coffer`)
 	l.clicksIcon()
 	l.clicks("Files")
-	l.clicks("Home")
 	l.clicks("Letters")
-	l.sees(`The folder "Letters" was deleted`)
+	l.sees("The folder “Letters” was deleted")
 	l.clicks("Put back")
 	l.sees("Undo")
-	l.count("a deleted folder", 4, 0)
+	l.count("a deleted folder", 3, 0)
 	if got := l.alice.Read("Letters/anna.txt"); got != "Dear Anna\n" {
 		t.Errorf("the letter contains %q", got)
 	}
@@ -198,9 +197,8 @@ func (l *laptop) onlyLooks(lines []string) {
 	l.clicksIcon()
 	l.clicks("Only look at my backups")
 	l.entersKey(lines)
-	l.clicks("Home")
 	l.sees("Letters")
-	l.count("only looking", 5, 4)
+	l.count("only looking", 4, 4)
 
 	l.clicksIcon()
 	l.sees("Welcome to coffer")
