@@ -56,7 +56,7 @@ func TestRecording(t *testing.T) {
 	must(t, os.Remove(laptop.Path("Documents/letter.txt")))
 	screen.WriteString("\nlaptop$ rm Documents/letter.txt\n")
 	run(laptop, "laptop", "coffer restore Documents/letter.txt")
-	screen.WriteString("\n# The laptop is lost. This is a new one.\n")
+	screen.WriteString("\n# The laptop is lost. This is a new one. Dora had written down her card (coffer password --card).\n")
 	testuser.LockDisks(t)
 	run(fresh, "new", "coffer recover", "somewhere else\n>", strings.TrimSpace(card),
 		"tries left):", "wrong horse", "tries left):", "correct-horse-and-a-stapler", "of its own.)\n>", "n", "2  No\n>", "y")
