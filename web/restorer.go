@@ -433,7 +433,8 @@ func (v resultView) Status() string {
 	case !p.Counted:
 		return fmt.Sprintf("%s so far · %s", human.Count(p.Files, "file"), human.Size(p.Bytes))
 	default:
-		return fmt.Sprintf("%s of %s · %s", number(int(p.Files)), human.Count(p.AllFiles, "file"), human.Of(p.Bytes, p.AllBytes))
+		// Files that are already in place add no bytes, so the total would mislead.
+		return fmt.Sprintf("%s of %s · %s written", number(int(p.Files)), human.Count(p.AllFiles, "file"), human.Size(p.Bytes))
 	}
 }
 
