@@ -2,11 +2,13 @@ package notify
 
 import (
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 
 	"github.com/wneessen/go-mail"
 
@@ -23,7 +25,10 @@ func sendMail(ctx context.Context, n *config.Notify, f *files, m Message) error 
 	}
 	msg.Subject(m.subject())
 	msg.SetDate()
-	msg.SetMessageID()
+
+	// The default ID contains the host name, which the provider should not learn.
+	sender := msg.GetFrom()[0].Address
+	msg.SetMessageIDWithValue(rand.Text() + sender[strings.LastIndexByte(sender, '@'):])
 	msg.SetGenHeader("Auto-Submitted", "auto-generated")
 	msg.SetBodyString(mail.TypeTextPlain, m.Text+"\n")
 

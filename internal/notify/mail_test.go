@@ -14,6 +14,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -152,6 +153,9 @@ func TestMail(t *testing.T) {
 				if !strings.Contains(x.text, want) {
 					t.Errorf("no %q in\n%s", want, x.text)
 				}
+			}
+			if !regexp.MustCompile(`Message-ID: <\w+@example.org>`).MatchString(x.text) {
+				t.Errorf("the message ID may reveal the host name:\n%s", x.text)
 			}
 			for _, secret := range []string{"letters", "laptop", canary} {
 				if strings.Contains(x.text, secret) {
