@@ -237,7 +237,10 @@ linters:
           deny: [{pkg: github.com/dustin/go-humanize}]
         pdf:
           files: ["!$test", "!${base-path}/machine/sheet/*.go"]
-          deny: [{pkg: codeberg.org/go-pdf/fpdf}, {pkg: rsc.io/qr}]
+          deny: [{pkg: codeberg.org/go-pdf/fpdf}]
+        qr:
+          files: ["!$test", "!${base-path}/{machine/sheet,web}/*.go"]
+          deny: [{pkg: rsc.io/qr}]
         imagemeta:
           files: ["!$test", "!${base-path}/web/*.go"]
           deny: [{pkg: github.com/bep/imagemeta}]

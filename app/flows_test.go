@@ -123,8 +123,8 @@ func TestReplacedKeyOpensNewBackups(t *testing.T) {
 		return err
 	})
 	hasHeadline(t, result, "Your new key is ready.")
-	if !result.Next.Offers(action.ForgetOldKey) {
-		t.Errorf("the next steps are %q", result.Next)
+	if result.Next.Offers(action.ForgetOldKey) {
+		t.Errorf("the next steps suggest deleting the older backups: %q", result.Next)
 	}
 
 	c.saves("Dear Ben")

@@ -142,7 +142,7 @@ func eachTemplate(t *testing.T, pattern string, check func(file, match string)) 
 	names, err := fs.Glob(files, "templates/*.html")
 	testfiles.Must(t, err)
 	for _, name := range names {
-		content, err := builtIn.ReadFile(name)
+		content, err := files.ReadFile(name)
 		testfiles.Must(t, err)
 		for _, match := range regexp.MustCompile(pattern).FindAllString(string(content), -1) {
 			check(name, match)

@@ -233,30 +233,6 @@ func paintLandscape(seed, width int) image.Image {
 	return m
 }
 
-// TestPreview serves the family's web UI for work on its design, reading templates and assets from the source tree. It
-// runs only if COFFER_PREVIEW names a file. It writes a new login link to that file whenever the file is empty, and ends
-// when the file is removed.
-func TestPreview(t *testing.T) {
-	file := os.Getenv("COFFER_PREVIEW")
-	if file == "" {
-		t.Skip("COFFER_PREVIEW is not set")
-	}
-	files, frame = os.DirFS("."), parseFrame
-	f := newFamily(t)
-	t.Log("home, disk and settings:", f.dir, f.device, f.config.Status().Problems)
-
-	testfiles.Must(t, os.WriteFile(file, nil, 0o600))
-	for range time.Tick(200 * time.Millisecond) {
-		link, err := os.ReadFile(file)
-		if err != nil {
-			return
-		}
-		if len(link) == 0 {
-			testfiles.Must(t, os.WriteFile(file, []byte(f.NewLoginURL()+"\n"), 0o600))
-		}
-	}
-}
-
 // TestFamily follows the overview of a real service from safety through a ransomware attack, in which the first step
 // completes itself when the disk is gone.
 func TestFamily(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"html/template"
-	"io/fs"
 	"net/http"
 	"net/url"
 	"path/filepath"
@@ -35,10 +34,7 @@ import (
 )
 
 //go:embed templates assets
-var builtIn embed.FS
-
-// files holds the templates and assets. The preview of the tests reads them from the source tree instead.
-var files fs.FS = builtIn
+var files embed.FS
 
 // page is a view to be rendered inside the shared frame.
 type page struct {
@@ -88,9 +84,7 @@ var messages = map[string]string{
 }
 
 // frame is the template around all views.
-var frame = sync.OnceValue(parseFrame)
-
-func parseFrame() *template.Template {
+var frame = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("frame.html").Funcs(template.FuncMap{
 		"icon": icon, "link": link, "home": home, "name": plainName, "join": human.And, "version": coffer.Version,
 		"tone": toneClass, "anyIcon": anyIcon, "rewind": rewindLink, "number": number, "next": func(i int) int { return i + 1 },
@@ -108,7 +102,7 @@ func parseFrame() *template.Template {
 		"ago":  func(t time.Time) string { return human.Ago(t, time.Now()) },
 		"when": func(t time.Time) string { return human.When(t, time.Now()) },
 	}).ParseFS(files, "templates/frame.html", "templates/browser.html"))
-}
+})
 
 // count is [human.Count] for templates, which cannot convert between the types of integers.
 func count(n any, one string) string { return human.Count(reflect.ValueOf(n).Int(), one) }

@@ -241,7 +241,7 @@ const workerCSP = "default-src 'none'; script-src 'wasm-unsafe-eval'"
 
 // heicScript sends the script of the worker that decodes HEIC photos.
 func (*Web) heicScript(rw http.ResponseWriter, _ *http.Request) error {
-	own, err := builtIn.ReadFile("assets/heic.js")
+	own, err := files.ReadFile("assets/heic.js")
 	if err != nil {
 		return fmt.Errorf("reading the script of the HEIC decoder: %w", err)
 	}

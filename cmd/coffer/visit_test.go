@@ -289,7 +289,7 @@ func TestVisitAsksBeforeCommandOfBackup(t *testing.T) {
 	owner.run(exitOK, "backup")
 
 	p := newPerson(t)
-	p.says("add --yes", exitUsage,
+	p.says("answer with --yes", exitUsage,
 		"load", dump, "--target", owner.path("target"), "--paper-key", owner.home+".key")
 	p.lacksFile("ran")
 }

@@ -153,7 +153,7 @@ func TestDatabaseServers(t *testing.T) {
 
 			// Data is replaced only with consent.
 			m.Sh("echo 'insert into a select * from a' | " + c.sql + " shop")
-			m.outputs("! "+load, "add --yes")
+			m.outputs("! "+load, "answer with --yes")
 			m.Types("bash", "-c", load).Answers("The server runs it with full rights", "n").Ends(1)
 			if c.name == "PostgreSQL" {
 				connect := "coproc " + c.sql + " shop; echo 'select 1;' >&${COPROC[1]}; read -u ${COPROC[0]}"
