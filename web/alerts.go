@@ -43,7 +43,9 @@ func (w *Web) phoneForm(r *http.Request) (page, error) {
 		if err != nil {
 			return page{}, fmt.Errorf("drawing the QR code: %w", err)
 		}
-		body["Topic"], body["Side"], body["Modules"] = topic, code.Size+2*qrMargin, qrPath(code)
+		body["Topic"] = topic
+		body["Side"] = code.Size+2*qrMargin
+		body["Modules"] = qrPath(code)
 	}
 	return page{Name: "phone", Title: "Alerts on your phone", Body: body}, nil
 }

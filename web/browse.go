@@ -334,7 +334,10 @@ func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) erro
 
 	items := b.itemsOf(f)
 	b.showPage(items, r.FormValue("show"))
-	b.Gone, b.MoreDeleted, b.Unfinished, b.Unread = f.Gone, f.MoreDeleted, f.Unfinished, f.Unread
+	b.Gone = f.Gone
+	b.MoreDeleted = f.MoreDeleted
+	b.Unfinished = f.Unfinished
+	b.Unread = f.Unread
 	b.Deletion = deletionOf(items)
 
 	m := w.config.Machine()
@@ -396,7 +399,9 @@ func (b *filesView) showPage(items []*item, show string) {
 	at := max(0, slices.IndexFunc(items, func(i *item) bool { return i.Entry.Name == show }))
 	from := at / pageSize * pageSize
 	to := min(from+pageSize, len(items))
-	b.First, b.Last, b.Total = from+1, to, len(items)
+	b.First = from + 1
+	b.Last = to
+	b.Total = len(items)
 	if from > 0 {
 		b.PreviousPage = b.Link("/files", "show", items[from-pageSize].Entry.Name)
 	}

@@ -146,7 +146,9 @@ func (b *fileView) findNeighbours(ctx context.Context, h *history.History, o his
 	}
 
 	this := all[b.Number-1]
-	b.Absent, b.Deleted, b.LeftOut = this.Absent, this.Deleted, this.LeftOut
+	b.Absent = this.Absent
+	b.Deleted = this.Deleted
+	b.LeftOut = this.LeftOut
 	b.Of = len(all)
 	if b.Number > 1 {
 		b.Previous = all[b.Number-2]

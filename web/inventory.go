@@ -91,7 +91,9 @@ func (w *Web) renewInventory(st daemon.Status) <-chan struct{} {
 		return v.running
 	}
 
-	v.backups, v.taken, v.running = backups, time.Now(), make(chan struct{})
+	v.backups = backups
+	v.taken = time.Now()
+	v.running = make(chan struct{})
 	go func() {
 		next, err := v.cache.Inventory(v.ctx, w.config.Machine())
 		if err != nil {

@@ -196,9 +196,13 @@ func (w *Web) pulse() *pulse {
 
 	switch state := st.Headline.State; {
 	case alerts > 0, state == "problem":
-		p.Icon, p.Tone, p.Text = "problem", "bad", "Needs you now"
+		p.Icon = "problem"
+		p.Tone = "bad"
+		p.Text = "Needs you now"
 	case state == "ok":
-		p.Icon, p.Tone, p.Text = "good", "ok", "All backed up"
+		p.Icon = "good"
+		p.Tone = "ok"
+		p.Text = "All backed up"
 		p.Detail, _, _ = strings.Cut(st.Headline.Detail, ";")
 	default:
 		p.Text = map[string]string{

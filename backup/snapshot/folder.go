@@ -141,7 +141,10 @@ func (x *FolderScan) Removed(ctx context.Context, r *Browser, old Entry, rFresh 
 
 		// A decoded entry shares its memory with the whole node.
 		e := entryOf(before)
-		e.Name, e.Target, e.Content, e.Xattrs = strings.Clone(e.Name), strings.Clone(e.Target), slices.Clone(e.Content), nil
+		e.Name = strings.Clone(e.Name)
+		e.Target = strings.Clone(e.Target)
+		e.Content = slices.Clone(e.Content)
+		e.Xattrs = nil
 		removed = append(removed, e)
 	}
 	c.add(1+len(removed), func() { c.removed[key] = removed })

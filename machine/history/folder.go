@@ -228,7 +228,9 @@ func (x *folderScan) findDeleted(ctx context.Context) {
 			f.Gone = later.Time
 		}
 		x.addRemoved(ctx, removed, s, later, index)
-		later, laterDir, exists = s, dir, exists || dir.Dir()
+		later = s
+		laterDir = dir
+		exists = exists || dir.Dir()
 	}
 }
 

@@ -113,7 +113,6 @@ func (s *survey) findLater(ctx context.Context, p Part, r restore.Options) {
 }
 
 func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, later []*snapshot.Snapshot) error {
-	top := Top(p.Backup)
 	versions, available, failed := s.laterVersions(ctx, p, r, later)
 
 	indexed := make(map[*machine.Repository]bool)
@@ -124,9 +123,20 @@ func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, lat
 		}
 	}
 
+	offered := s.findOnDisk(ctx, p, versions, available)
+	s.chooseLater(Top(p.Backup), versions, available, offered, r.Exact)
+	return cmp.Or(ctx.Err(), failed)
+}
+
+// findOnDisk adds to available the contents of the versions that are in their place or in Replaced. It returns those that
+// are in a folder of later work.
+func (s *survey) findOnDisk(
+	ctx context.Context, p Part, versions map[string][]laterFile, available map[uint64]bool,
+) (offered map[uint64]bool) {
 	// An interrupted or earlier rewind has already moved some of the files.
+	top := Top(p.Backup)
 	earlier := earlierFolders(top, p.Backup.Time)
-	offered := make(map[uint64]bool) // the contents that are in a folder of later work
+	offered = make(map[uint64]bool)
 	for file, all := range versions {
 		for _, v := range all {
 			repo := s.everything.Repository(v.in)
@@ -146,7 +156,11 @@ func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, lat
 			}
 		}
 	}
+	return offered
+}
 
+// chooseLater adds to the survey the newest version of each file that is not available, unless it has been offered before.
+func (s *survey) chooseLater(top string, versions map[string][]laterFile, available, offered map[uint64]bool, rewind bool) {
 	chosen := make(map[string]bool)
 	for _, file := range slices.Sorted(maps.Keys(versions)) {
 		// The logs of a database come back with it.
@@ -155,7 +169,7 @@ func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, lat
 		}
 
 		// Only a rewind has a reason to doubt the files on the disk.
-		if !r.Exact && available[versions[file][0].content] {
+		if !rewind && available[versions[file][0].content] {
 			continue
 		}
 		candidates := slices.DeleteFunc(versions[file], func(v laterFile) bool { return available[v.content] && !offered[v.content] })
@@ -174,7 +188,6 @@ func (s *survey) selectLater(ctx context.Context, p Part, r restore.Options, lat
 			}
 		}
 	}
-	return cmp.Or(ctx.Err(), failed)
 }
 
 // laterVersions returns the distinct versions of each file of p in the later snapshots, newest first and by local path,
