@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -34,9 +35,10 @@ func (w *Web) alertOwner(what string) {
 	w.config.Alert(what+" in a browser", advice.Say("If that was not you, check your settings."))
 }
 
-// phoneForm shows how to get alerts on a phone. It suggests a new random topic unless the user has submitted one.
+// phoneForm shows how to get alerts on a phone. It suggests a random topic unless the user has submitted one.
 func (w *Web) phoneForm(r *http.Request) (page, error) {
-	address := cmp.Or(r.PostFormValue("address"), phoneServer+"coffer-"+strings.ToLower(rand.Text()[:20]))
+	w.topic.CompareAndSwap(nil, new(newTopic()))
+	address := cmp.Or(r.PostFormValue("address"), phoneServer+*w.topic.Load())
 	body := map[string]any{"Address": address}
 	if topic, public := strings.CutPrefix(address, phoneServer); public {
 		code, err := qr.Encode(address, qr.M)
@@ -44,11 +46,13 @@ func (w *Web) phoneForm(r *http.Request) (page, error) {
 			return page{}, fmt.Errorf("drawing the QR code: %w", err)
 		}
 		body["Topic"] = topic
-		body["Side"] = code.Size+2*qrMargin
+		body["Side"] = code.Size + 2*qrMargin
 		body["Modules"] = qrPath(code)
 	}
 	return page{Name: "phone", Title: "Alerts on your phone", Body: body}, nil
 }
+
+func newTopic() string { return "coffer-" + strings.ToLower(rand.Text()[:20]) }
 
 // qrMargin is the width in modules of the empty border that a QR code needs.
 const qrMargin = 4
@@ -78,9 +82,15 @@ func (w *Web) addPhone(r *http.Request) error {
 
 	ntfy := notify.Receivers[slices.IndexFunc(notify.Receivers, func(r notify.Receiver) bool { return r.Name == "ntfy" })]
 	a, _ := w.newApp()
-	if err := w.reload(a.SetReceiver(r.Context(), m, ntfy, strings.TrimSpace(r.PostFormValue("address")))); err != nil {
+	err := w.reload(a.SetReceiver(r.Context(), m, ntfy, strings.TrimSpace(r.PostFormValue("address"))))
+	if _, offline := errors.AsType[*net.OpError](err); offline {
+		return &pageError{http.StatusBadGateway, "The test message could not be sent.",
+			advice.Say("Check your internet connection, and try again.")}
+	}
+	if err != nil {
 		return err
 	}
+	w.topic.Store(new(newTopic()))
 	w.alertOwner("Alerts on a phone were turned on")
 	return nil
 }

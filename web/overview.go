@@ -366,8 +366,8 @@ func (w *Web) eject(r *http.Request) error {
 	case err != nil:
 		return &pageError{
 			status: http.StatusConflict,
-			Text:   human.Sentence("the disk was not ejected: " + err.Error()),
-			Hint:   advice.Say("Eject it on your desktop."),
+			Text:   "coffer could not eject the disk.",
+			Hint:   advice.Say("Eject it in your file manager, and then unplug it.").Say("The reason was: " + err.Error()),
 		}
 	}
 	return nil

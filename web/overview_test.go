@@ -45,8 +45,8 @@ func TestEjectNamesCause(t *testing.T) {
 	s := emptySite(t)
 	c := s.client(t)
 	for want, err := range map[string]error{
-		"The disk is still in use.":                 udisks.ErrBusy,
-		"The disk was not ejected: not authorized.": errors.New("not authorized"),
+		"The disk is still in use.":      udisks.ErrBusy,
+		"The reason was: not authorized": errors.New("not authorized"),
 	} {
 		s.standIn.mu.Lock()
 		s.ejectErr = err
@@ -156,6 +156,8 @@ func TestInventoryFollowsBackups(t *testing.T) {
 		s.write(name, name)
 		modified := time.Now().Add(time.Duration(i+1) * time.Minute)
 		testfiles.Must(t, os.Chtimes(s.home(name), modified, modified))
+		s.write("Replaced/"+name, "scrambled")
+		testfiles.Must(t, os.Chtimes(s.home("Replaced/"+name), modified, modified.Add(time.Minute)))
 		s.backUp(time.Now())
 
 		inv, err := cache.Inventory(t.Context(), s.Machine())

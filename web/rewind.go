@@ -210,7 +210,7 @@ func openAt(ctx context.Context, m *machine.Machine, b choose.Backup) (*history.
 	if b.Offline != "" {
 		text := fmt.Sprintf("This backup is on %q, which is not connected.", b.Offline)
 		return nil, &pageError{http.StatusServiceUnavailable, text,
-			advice.Say("Connect it, or choose another time.").Say(report.StayUnplugged)}
+			advice.Say("Plug it in to continue.").Say(report.StayUnplugged)}
 	}
 
 	h, err := history.Open(ctx, m, history.From{Until: b.ID})

@@ -107,7 +107,10 @@ func TestPhoneAlerts(t *testing.T) {
 	topic := u.find(`>(coffer-\w{20})</code>`)
 	u.sees(`value="https://ntfy.sh/`+topic, `class="qr"`)
 	u.get("/settings/phone")
-	u.sees("!" + topic)
+	u.sees(topic)
+
+	u.post("/settings/phone", "address", "http://127.0.0.1:1/topic")
+	u.sees("Check your internet connection")
 
 	if u.post("/settings/phone", "address", ntfy.URL+"/refused"); isOn() {
 		t.Error("a refused address was saved")
@@ -119,6 +122,8 @@ func TestPhoneAlerts(t *testing.T) {
 	if u.post("/settings/mute"); isOn() {
 		t.Error("the alerts are still on")
 	}
+	u.get("/settings/phone")
+	u.sees("!" + topic)
 	s.wasAsked(t, "Alerts on a phone were turned on in a browser", "Alerts on a phone were turned off in a browser")
 }
 

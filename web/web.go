@@ -74,6 +74,9 @@ type Web struct {
 
 	// cleaned is when the user last said that the ransomware has been removed. After a restart, the overview asks again.
 	cleaned atomic.Pointer[time.Time]
+
+	// topic is the ntfy topic that is on offer. It stays the same until it is used, since a phone may have subscribed.
+	topic atomic.Pointer[string]
 }
 
 // New returns the web UI for c. It does not open a listener.

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"coffer/backup/restore"
 	"coffer/backup/snapshot"
 	"coffer/machine"
 )
@@ -132,6 +133,7 @@ func (c *InventoryCache) newest(ctx context.Context, dir *snapshot.Child) (*newe
 	for _, child := range children {
 		switch {
 		case child.Missing || isAppData(child.Name):
+		case child.Name == restore.Replaced || laterName.MatchString(child.Name): // may hold what an attack has left
 		case child.Dir():
 			inner, err := c.newest(ctx, child)
 			failed = cmp.Or(failed, err)

@@ -223,9 +223,13 @@ addEventListener("submit", async (e) => {
 });
 
 // The overview leaves out a photo that has changed on this computer since its backup.
-const hideMissing = (image) => image.matches?.(".newest img") && (image.closest("li").hidden = true);
+function hideMissing(image) {
+  if (image.matches?.(".newest img")) image.closest("li").hidden = true;
+  if (image.matches?.(".scene image")) image.remove();
+}
 addEventListener("error", (e) => hideMissing(e.target), true);
 for (const image of document.images) if (image.complete && image.currentSrc && !image.naturalWidth) hideMissing(image);
+for (const image of document.querySelectorAll(".scene image")) image.decode?.().catch(() => hideMissing(image));
 
 // offerCopying shows the buttons that copy a command, which need this script.
 function offerCopying() {
