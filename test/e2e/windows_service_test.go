@@ -131,7 +131,7 @@ func TestWindowsService(t *testing.T) {
 	w.shows(0, "Everything is backed up", "status")
 	page := w.openPage()
 	page("/", "keep it plugged in", "safe to unplug") // the S3 endpoint uses the disk
-	page("/files?find=new.txt", "Post/2025/new.txt", "never saved")
+	page("/files?find=new.txt", "Post/2025", "Never saved")
 	page("/files/file?path="+url.QueryEscape(inHome+`Post\2025\new.txt`), "Dear Anna", "never saved")
 
 	w.must("off", "--yes")
@@ -210,7 +210,7 @@ func TestWindowsDisk(t *testing.T) {
 	w.shows(3, "never saved", "restore", "~/always.pst", "--to", `C:\out`)
 	page := w.openPage()
 	page("/", "See which", "Eject")
-	page("/files?find=always", "never saved", "1 version")
+	page("/files?find=always", "Never saved", "1 version")
 	page("/files/file?path=~/always.pst", "never saved", "Download")
 
 	must(t, errors.Join(release.Close(), lock.Wait()))
