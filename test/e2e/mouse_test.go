@@ -149,7 +149,7 @@ func (m *mouse) recovers(lines []string) {
 
 	m.sees("Your files are back")
 	m.clicks("Show my backups")
-	m.sees("Get files back")
+	m.sees("Where the copies are")
 	m.count("the recovery", 6, 4)
 }
 
