@@ -267,7 +267,7 @@ func (w *world) restoreMissing(n int) {
 	after := w.observe().files
 
 	want := b.moment.files.own(b.folder)
-	if hasGap(gaps, "withheld") {
+	if withholdsGit(gaps) {
 		maps.DeleteFunc(want, func(path, _ string) bool { return isIn(path, gitFolder) })
 	}
 	maps.Copy(want, before.own(b.folder))
@@ -289,6 +289,11 @@ func (w *world) restoreMissing(n int) {
 	if b.maker != w.pc && w.partlyRecovered {
 		w.declineRest(b.folder)
 	}
+}
+
+// withholdsGit reports whether a restore has left out the files of the Git repository.
+func withholdsGit(gaps []report.Gap) bool {
+	return slices.ContainsFunc(gaps, func(g report.Gap) bool { return g.Kind == "withheld" && strings.Contains(g.Text, gitFolder) })
 }
 
 // judgeSameFiles requires that two states of a folder are equal, apart from Replaced and the later work.
