@@ -53,3 +53,32 @@ func TestFolderScanRemoved(t *testing.T) {
 		}
 	}
 }
+
+func TestFolderScanSame(t *testing.T) {
+	s := newTracked(t)
+	old := s.backup()
+
+	// This changes only the ctime.
+	touched := filepath.Join(s.options.Path, "1/3")
+	info, err := os.Stat(touched)
+	s.must(err)
+	s.must(os.Chmod(touched, info.Mode()))
+	ctimeOnly := s.backup()
+	s.write("2/0")
+	edited := s.backup()
+
+	for _, c := range []struct {
+		in   *snapshot.Snapshot
+		dir  string
+		want bool
+	}{{ctimeOnly, "/", true}, {ctimeOnly, "/1", true}, {edited, "/", false}, {edited, "/1", true}, {edited, "/2", false}} {
+		scan := snapshot.FolderScan{Cache: new(snapshot.FolderCache)}
+		before, err := scan.Stat(t.Context(), s.repo.Browser, old, c.dir)
+		s.must(err)
+		after, err := scan.Stat(t.Context(), s.repo.Browser, c.in, c.dir)
+		s.must(err)
+		if got, err := scan.Same(t.Context(), s.repo.Browser, before, s.repo.Browser, after); got != c.want || err != nil {
+			t.Errorf("Same(%s) = %v, %v; want %v", c.dir, got, err, c.want)
+		}
+	}
+}

@@ -19,7 +19,8 @@ type FolderCache struct {
 	mu       sync.Mutex
 	children map[childKey]*tree.Entry // nil: there is no such name
 	removed  map[[2]chunk.ID][]Entry
-	size     int // entries in both maps
+	same     map[[2]chunk.ID]bool
+	size     int // entries in all maps
 }
 
 type childKey struct {
@@ -37,6 +38,7 @@ func (c *FolderCache) add(n int, put func()) {
 	if c.children == nil || c.size > maxCached {
 		c.children = make(map[childKey]*tree.Entry)
 		c.removed = make(map[[2]chunk.ID][]Entry)
+		c.same = make(map[[2]chunk.ID]bool)
 		c.size = 0
 	}
 	c.size += n
@@ -51,7 +53,7 @@ type FolderScan struct {
 	// Work grows by about the bytes of each node that the scan decodes.
 	Work int
 
-	recent map[chunk.ID]node // what the last call of Removed has decoded; the next one usually needs half of it
+	recent map[chunk.ID]node // what the last comparison has decoded; the next one usually needs half of it
 }
 
 type node struct {
@@ -149,6 +151,45 @@ func (x *FolderScan) Removed(ctx context.Context, r *Browser, old Entry, rFresh 
 	}
 	c.add(1+len(removed), func() { c.removed[key] = removed })
 	return removed, nil
+}
+
+// Same reports whether [Browser.Diff] would find no change inside two directories from [FolderScan.Stat]. Their IDs may
+// differ nevertheless, because a backup records the ctime of a new file only when it sees that file again.
+func (x *FolderScan) Same(ctx context.Context, r *Browser, a Entry, rOther *Browser, b Entry) (bool, error) {
+	return x.same(ctx, [2]*Browser{r, rOther}, [2]chunk.ID{a.Content[0], b.Content[0]})
+}
+
+func (x *FolderScan) same(ctx context.Context, in [2]*Browser, dirs [2]chunk.ID) (same bool, err error) {
+	if dirs[0] == dirs[1] {
+		return true, nil
+	}
+	c := x.Cache
+	c.mu.Lock()
+	same, known := c.same[dirs]
+	c.mu.Unlock()
+	if known {
+		return same, nil
+	}
+
+	olds, news, err := x.differing(ctx, in, dirs)
+	if err != nil {
+		return false, err
+	}
+	same = true
+	for a, b := range tree.Pairs(olds, news) {
+		same = changed(a, b) == ""
+		if same && a.Type == tree.Dir {
+			same, err = x.same(ctx, in, [2]chunk.ID{a.Subtree, b.Subtree})
+		}
+		if err != nil {
+			return false, err
+		}
+		if !same {
+			break
+		}
+	}
+	c.add(1, func() { c.same[dirs] = same })
+	return same, nil
 }
 
 // differing returns the entries of two directories, except those in leaves that both have. A zero ID is an empty

@@ -170,10 +170,16 @@ func (x *folderScan) stat(ctx context.Context, s *snapshot.Snapshot) (snapshot.E
 // the scan cannot tell, it settles for the snapshot at which it has stopped.
 func (x *folderScan) nextState(ctx context.Context, direction int) time.Time {
 	for i := slices.Index(x.series, x.f.Backup) + direction; i >= 0 && i < len(x.series); i += direction {
-		dir, err := x.stat(ctx, x.series[i])
-		readable := dir.Dir() && !dir.Missing
-		if err != nil || (readable && (x.exhausted(ctx) || !slices.Equal(dir.Content, x.f.Entry.Content))) {
-			return x.series[i].Time
+		s := x.series[i]
+		dir, err := x.stat(ctx, s)
+		if err == nil && (!dir.Dir() || dir.Missing) {
+			continue
+		}
+		if err != nil || x.exhausted(ctx) {
+			return s.Time
+		}
+		if same, err := x.Same(ctx, x.h.Repository(s).Browser, dir, x.f.Repo().Browser, x.f.Entry); err != nil || !same {
+			return s.Time
 		}
 	}
 	return time.Time{}
