@@ -88,7 +88,7 @@ func TestMissingDiskStaysGivenUpWithTwoTargets(t *testing.T) {
 	}
 	p := withFiles(t)
 	p.losesDisks("files/card")
-	p.says("gone permanently: coffer dismiss --missing-disk", exitIncomplete, "backup")
+	p.says("Then stop waiting for it: coffer dismiss --missing-disk", exitIncomplete, "backup")
 
 	p.run(exitOK, "dismiss", "--missing-disk", "~/files/card", "--yes")
 	p.run(exitOK, "backup")

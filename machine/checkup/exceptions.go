@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"coffer/backup/report"
 	"coffer/internal/action"
 	"coffer/internal/advice"
 	"coffer/internal/config"
@@ -24,19 +25,12 @@ func missingDisks(m *machine.Machine) (found problem.List) {
 				ID:     fmt.Sprintf("%s:%s", problem.MissingDisk, path),
 				Kind:   problem.MissingDisk,
 				Folder: f.Name,
-				Hint:   missingDiskHint(name),
+				Hint:   report.MissingDiskHint(name),
 			}
 			found = append(found, p.WithReason(name+" is not backed up", "its disk is not mounted"))
 		}
 	}
 	return found
-}
-
-// missingDiskHint puts the restore before giving up the disk, after which the backups of its files expire.
-func missingDiskHint(name string) advice.Hint {
-	return advice.Say("Plug in, mount or unlock the disk.").
-		Do("If it is gone, put its files in its place", action.Restore.For(name)).
-		Do("Then stop waiting for it", action.GiveUpDisk.For(name))
 }
 
 // unrestored reports the backups of a previous machine that the user has neither restored nor declined.
