@@ -342,8 +342,15 @@ func TestThreeWaysToRestoreAgree(t *testing.T) {
 	result, err := client.PostForm(start.Request.URL.String(), url.Values{"path": {"~/files"}})
 	testfiles.Must(t, err)
 	defer result.Body.Close()
-	byWeb, err := io.ReadAll(result.Body)
-	testfiles.Must(t, err)
+	var byWeb []byte
+	testuser.Eventually(t, "the end of the restore", func() bool {
+		page, err := client.Get(result.Request.URL.String())
+		testfiles.Must(t, err)
+		defer page.Body.Close()
+		byWeb, err = io.ReadAll(page.Body)
+		testfiles.Must(t, err)
+		return !strings.Contains(string(byWeb), "data-live")
+	})
 	testfiles.Same(t, testfiles.Describe(t, browser.path("files")), want)
 
 	heir := newVisitor(t)

@@ -23,7 +23,7 @@ func TestOtherS3Servers(t *testing.T) {
 		m := testS3Server(t, server)
 
 		// A quota is a full target, which still takes the small files.
-		admin("bucket", "set-quotas", "backups", "--max-size", "10MB")
+		admin("bucket", "set-quotas", "backups", "--max-size", "5MB")
 		m.Write("src/video", random(40<<20))
 		m.Write("src/second", "Dear Ben")
 		m.says(3, []string{"is full"}, "backup")
