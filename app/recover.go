@@ -456,7 +456,6 @@ func (a *App) putFolderBack(
 	r, err := h.Restore(ctx, history.RestoreOptions{
 		Path:     folder.Path,
 		At:       at,
-		Later:    !at.IsZero(),
 		Command:  "recover",
 		Unnamed:  true,
 		More:     true,

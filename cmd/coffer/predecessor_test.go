@@ -70,12 +70,13 @@ func TestEarlierTimeDeclinesLaterSnapshots(t *testing.T) {
 	old := withFiles(t)
 	old.run(exitOK, "backup")
 	_, first := old.lastBackup("target")
-	old.write("files/notes", "unwanted")
+	old.write("files/notes", "later")
 	old.run(exitOK, "backup")
 
 	next := old.startsWithoutFiles()
 	next.run(exitOK, "restore", "~/files", "--at", first.ID)
 	next.hasFile("files/notes", "one")
+	next.hasLaterWork("notes", "later")
 	next.hasNoPredecessorLeft()
 }
 
@@ -223,15 +224,18 @@ func TestAlertsOutliveTheMachine(t *testing.T) {
 	old.encryptsAlbum()
 	old.says("look encrypted", exitOK, "backup")
 
-	cautious := newPerson(t)
-	cautious.run(exitOK, "recover", "--yes", "--no-files", "--target", old.path("target"), "--paper-key", old.path("key"))
-	if !hasKind(cautious.problems(), problem.Ransomware) {
-		t.Fatalf("a recovery without files has opened no alert: %+v", cautious.problems())
+	// Both ways of restoring end the warning, so both have to bring the later work.
+	for answer := range 2 {
+		cautious := newPerson(t)
+		cautious.run(exitOK, "recover", "--yes", "--no-files", "--target", old.path("target"), "--paper-key", old.path("key"))
+		if !hasKind(cautious.problems(), problem.Ransomware) {
+			t.Fatalf("a recovery without files has opened no alert: %+v", cautious.problems())
+		}
+		cautious.pastesHint(cautious.hasUnrestored()[answer])
+		cautious.hasAlbum(".")
+		cautious.hasLaterWork("draft", "later work")
+		cautious.hasRestoredEverything()
 	}
-	cautious.pastesHint(cautious.hasUnrestored()[0])
-	cautious.hasAlbum(".")
-	cautious.hasLaterWork("draft", "later work")
-	cautious.hasRestoredEverything()
 
 	next, _ := old.successor(exitIncomplete)
 	if !hasKind(next.problems(), problem.Ransomware) {

@@ -332,6 +332,9 @@ func TestMakeRoomKeepsFilesWhoseBackupIsDamaged(t *testing.T) {
 	if kept := strings.Count(p.Sh("find files/disk"), ".locked\n"); kept != 9 || err == nil {
 		t.Errorf("%d of 9 files are left: %v\n%s", kept, err, out)
 	}
+	if !strings.Contains(string(out), "was kept, because its backup cannot be read") {
+		t.Errorf("the damage is not reported:\n%s", out)
+	}
 }
 
 // Suggested commands name a snapshot by its ID, so that they cannot fall back to an earlier one.

@@ -33,8 +33,8 @@ import (
 // restores the later work: for each file, the newest version in a later snapshot that is neither on the disk nor in the
 // rewind's own snapshot. That rule needs no guess about which content is the good one.
 //
-// Other restores include the later work if they pass over later snapshots on coffer's advice: a recovery from before an
-// attack, and a restore of the files that went missing in a mass deletion.
+// Other restores include the later work if they pass over later snapshots on coffer's advice: a restore of a previous
+// machine's folder from before an attack, and one of the files that went missing in a mass deletion.
 
 // LaterWork says where a rewind has put the later work.
 type LaterWork struct {
@@ -291,9 +291,9 @@ func isAt(ctx context.Context, in *snapshot.Browser, e *tree.Entry, file string)
 	return in.Matches(ctx, e, f)
 }
 
-// writeLater restores the later work that the survey has found, as part of the same undoable operation as the rewind. It
-// comes before the rewind, so that an interrupted rewind has not yet moved the files with which it was compared.
-func (s *survey) writeLater(ctx context.Context, o RestoreOptions) (done LaterWork) {
+// writeLater restores the later work that the survey has found, as part of the same undoable operation as the restore o.
+// more says whether that operation continues afterwards.
+func (s *survey) writeLater(ctx context.Context, o RestoreOptions, more bool) (done LaterWork) {
 	names := make(map[*snapshot.Snapshot]map[string]bool)
 	for _, v := range s.later {
 		if names[v.in] == nil {
@@ -307,7 +307,7 @@ func (s *survey) writeLater(ctx context.Context, o RestoreOptions) (done LaterWo
 	folders := make(map[string]string) // by the top of the source
 
 	// Of two versions of a file, the older one does not look encrypted. It comes last, and so sets the other aside.
-	for _, x := range slices.Backward(slices.SortedFunc(maps.Keys(names), snapshot.OldestFirst)) {
+	for i, x := range slices.Backward(slices.SortedFunc(maps.Keys(names), snapshot.OldestFirst)) {
 		top := Top(x)
 		if folders[top] == "" {
 			folders[top] = newLaterFolder(top)
@@ -315,7 +315,7 @@ func (s *survey) writeLater(ctx context.Context, o RestoreOptions) (done LaterWo
 		}
 
 		// The malware may be among these files.
-		r := restore.Options{To: folders[top], Inert: true, Record: o.undoFile(s.h.Machine), Command: o.Command, More: true}
+		r := restore.Options{To: folders[top], Inert: true, Record: o.undoFile(s.h.Machine), Command: o.Command, More: more || i > 0}
 		writeOnly(&r, names[x])
 		release := s.everything.holder(x).Target.DiskUse().Hold()
 		written, err := s.everything.Repository(x).Restore(ctx, x, r)

@@ -185,6 +185,8 @@ type survey struct {
 	later      []laterFile
 	laterNeed  map[string]int64 // like need
 	laterGaps  []report.Gap
+
+	unreadBackups []report.Gap // see [survey.canReadBack]
 }
 
 func (h *History) newSurvey() *survey {

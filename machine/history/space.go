@@ -11,6 +11,7 @@ import (
 
 	"coffer/backup/osfs"
 	"coffer/backup/tree"
+	"coffer/internal/config"
 )
 
 // asideFile is a file that a rewind would move to Replaced, where it would still take space.
@@ -76,7 +77,7 @@ func (s *survey) makeRoom(ctx context.Context, o RestoreOptions) (deleted Delete
 			if lacking <= 0 || (!f.saved() && lacking <= short.Later) {
 				break
 			}
-			if (f.saved() && s.readBack(ctx, f.backup) != nil) || f.remove() != nil {
+			if (f.saved() && !s.canReadBack(ctx, f)) || f.remove() != nil {
 				continue // the rewind moves it to Replaced as usual
 			}
 			lacking -= blocksOf(f.entry.Size)
@@ -93,7 +94,17 @@ func (s *survey) makeRoom(ctx context.Context, o RestoreOptions) (deleted Delete
 	return deleted
 }
 
-// readBack reads all of v from its target, because the index also lists data that has been damaged since.
+// canReadBack reports whether the backup of f is intact, since the index also lists data that has been damaged. It notes
+// the first failure for the user.
+func (s *survey) canReadBack(ctx context.Context, f *asideFile) bool {
+	err := s.readBack(ctx, f.backup)
+	if err != nil && len(s.unreadBackups) == 0 {
+		effect := config.FolderName(f.path) + " was kept, because its backup cannot be read"
+		s.unreadBackups = append(s.unreadBackups, unreadable(effect, err))
+	}
+	return err == nil
+}
+
 func (s *survey) readBack(ctx context.Context, v *laterFile) error {
 	defer s.everything.holder(v.in).Target.DiskUse().Hold()()
 	content, err := s.everything.Repository(v.in).ReadFile(ctx, v.in, "/"+v.name)

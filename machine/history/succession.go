@@ -250,6 +250,11 @@ func (p Part) isMounted(name string) bool {
 	return isMountPoint(filepath.Join(p.chosen.Backup.Top, name))
 }
 
+// declinesLater reports whether the user has chosen an earlier backup of p's whole source over the later ones.
+func (h *History) declinesLater(p Part, o RestoreOptions) bool {
+	return !o.Missing && (!o.At.IsZero() || h.from.Until != "") && nameIn(p.chosen.Backup, p.Path) == "/"
+}
+
 // recordRestored adds the named path of p's snapshot to what is settled, until [Undo] reverts that.
 //
 // A restore of a whole source also settles the same machine's other backups within reach, if they have nothing more to
@@ -260,7 +265,7 @@ func (h *History) recordRestored(ctx context.Context, p Part, name string, o Res
 	if name == "/" {
 		others = slices.DeleteFunc(h.reachable(ctx), func(b choose.Backup) bool { return b.History != p.Backup.History })
 	}
-	declines := !o.Missing && (!o.At.IsZero() || h.from.Until != "")
+	declines := h.declinesLater(p, o)
 
 	self := h.Machine.Memory().Self()
 	self.Succession = self.Succession.With(p.Backup, name)
