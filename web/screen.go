@@ -77,6 +77,11 @@ type result struct {
 	Skip                    bool // the script presses "Show my backups"
 }
 
+// Suggests reports whether the advice for the failure begins with an action, which is then the primary button.
+func (r result) Suggests() bool {
+	return r.Failure != nil && len(r.Failure.Hint) > 0 && !r.Failure.Hint[0].Action.IsZero()
+}
+
 // liveView returns the template data for the self-refreshing part of screen s. It fetches the question's choices on
 // every call, so that a newly connected disk appears. Rarely used choices are listed separately.
 func liveView(s screen) screenView {
