@@ -507,6 +507,9 @@ func (w *world) takeStock() {
 		return true
 	})
 
+	// The history of a former target may live on elsewhere, where its last snapshot is not the last.
+	maps.DeleteFunc(f.snapshots, func(_ string, s *heldSnapshot) bool { return !w.drive(s.disk).target })
+
 	// An alert claims that its snapshot precedes the attack. Whatever happened earlier, coffer has missed.
 	for _, alert := range w.open(w.pc).Alerts() {
 		f.notice(alert.Source, alert.Before.Time, time.Now())

@@ -129,7 +129,9 @@ func (w *world) explainsGap(g report.Gap) bool {
 	case "nothing missing":
 		return true // the verb restoreMissing compares the files
 	case "withheld":
-		return strings.Contains(g.Text, gitFolder) || strings.Contains(g.Text, "in another version") && w.explainsUnrestored()
+		// A recovery that has met damage does not count as having restored its backup.
+		unsettled := w.explainsUnrestored() || w.anyDrive((*drive).isDamaged)
+		return strings.Contains(g.Text, gitFolder) || strings.Contains(g.Text, "in another version") && unsettled
 	case "deleted":
 		hasDeleted := w.hasDeleted() || !w.logDeleted.IsZero() // the moments lack the busy log
 		return w.explainsLoss() || w.massChange || w.hadThumbnails || hasDeleted
