@@ -140,6 +140,11 @@ func (w *world) hasUnread() bool { return len(w.pc.unread) > 0 }
 // hadUnread reports whether the newest backup on a disk may have been unable to read a part.
 func (w *world) hadUnread() bool { return slices.ContainsFunc(parts, w.wasUnread) }
 
+// everUnread reports whether any backup may have been unable to read a part.
+func (w *world) everUnread() bool {
+	return slices.ContainsFunc(w.moments, func(m *moment) bool { return len(m.unread) > 0 })
+}
+
 func (w *world) wasUnread(part string) bool {
 	return w.pc.unread[part] || w.anyDrive(func(d *drive) bool {
 		return slices.ContainsFunc(d.causes, func(c openCause) bool { return c.part == part })

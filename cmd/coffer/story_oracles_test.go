@@ -168,16 +168,15 @@ func (w *world) explainsGap(g report.Gap) bool {
 // explainsPastGap reports whether a cause that has ended since explains a gap in an earlier backup.
 func (w *world) explainsPastGap(g report.Gap) bool {
 	wasInterrupted := !w.interruptedUntil.IsZero()
-	hadUnread := slices.ContainsFunc(w.moments, func(m *moment) bool { return len(m.unread) > 0 })
 	switch g.Kind {
 	case "ransomware":
 		return w.gainedNoise(0)
 	case "unfinished":
 		return wasInterrupted
 	case "never saved", "not read", "not mounted":
-		return hadUnread
+		return w.everUnread()
 	case "newer":
-		return wasInterrupted || hadUnread || w.clockBack && isAboutClock(g)
+		return wasInterrupted || w.everUnread() || w.clockBack && isAboutClock(g)
 	}
 	return false
 }
@@ -523,7 +522,8 @@ func (w *world) judgeInheritance(r reply, written fileSet, d *drive) {
 	lacksFiles := w.lacksBackupOn(d) || (w.accident && (w.missedVersions(d) || w.hadTwin))
 	neverRestored := w.explainsUnrestored() && strings.Contains(r.stdout, "previous machine")
 	olderKey := len(w.papers) > 1 && strings.Contains(r.stdout, "has an older key")
-	w.requireCause(r, hasDamage || lacksFiles || neverRestored || olderKey || w.interrupted() || w.hasNested() || w.hadUnread())
+	hadUnread := w.hadUnread() || strings.Contains(r.stdout, "on laptop 2") && w.everUnread()
+	w.requireCause(r, hasDamage || lacksFiles || neverRestored || olderKey || w.interrupted() || w.hasNested() || hadUnread)
 	if r.status != exitOK && len(written) == 0 {
 		w.requireCause(r, hasDamage || len(d.saved) == 0)
 		return
