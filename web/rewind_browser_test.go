@@ -145,9 +145,12 @@ func TestRewindViews(t *testing.T) {
 	// The slider loads the time at which it comes to rest, and keeps the focus.
 	b.open("/files")
 	check("files-alert")
-	b.do(chromedp.SendKeys(chromedp.CSS("#time"), kb.Home+kb.ArrowRight))
+	for steps, key := range []string{kb.Home, kb.ArrowRight} {
+		b.do(chromedp.SendKeys(chromedp.CSS("#time"), key))
+		b.wait(fmt.Sprintf(`document.readyState === "complete" && document.activeElement.id === "time" &&
+			Number(time.defaultValue) === Number(time.min) + %d * Number(time.step)`, steps))
+	}
 	b.reads("as it was")
-	b.wait(`document.activeElement.id === "time" && time.valueAsNumber === Number(time.min) + Number(time.step)`)
 	b.click(".times summary")
 	check("files-times")
 

@@ -32,9 +32,12 @@ func newTab(t *testing.T) *tab {
 	need.Programs(t, "chromium")
 	opts := []chromedp.ExecAllocatorOption{
 		chromedp.Headless, chromedp.NoSandbox, chromedp.DisableGPU, chromedp.NoFirstRun, chromedp.NoDefaultBrowserCheck,
-		chromedp.UserDataDir(t.TempDir()), chromedp.WindowSize(1280, 900),
+		chromedp.WindowSize(1280, 900),
 	}
-	for _, name := range []string{"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync", "disable-dev-shm-usage", "hide-scrollbars"} {
+	for _, name := range []string{
+		"disable-quic", "disable-background-networking", "disable-component-update", "disable-sync", "disable-dev-shm-usage",
+		"hide-scrollbars", "allow-pre-commit-input",
+	} {
 		opts = append(opts, chromedp.Flag(name, true))
 	}
 	base, cancel := context.WithTimeout(context.Background(), 15*time.Minute) // a busy machine needs five
@@ -120,6 +123,7 @@ func (b *tab) press(selector string) {
 // enter moves to a control with the Tab key, and presses Enter.
 func (b *tab) enter(text string) {
 	b.t.Helper()
+	b.wait(`document.readyState === "complete"`)
 	for range 50 {
 		b.do(chromedp.KeyEvent("\t"))
 		if eval[string](b, "document.activeElement.innerText || ''") == text {
