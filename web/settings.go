@@ -155,9 +155,7 @@ func erasOf(k config.Keep) []era {
 // presetOf returns the name of the [config.KeepRules] entry that k follows apart from its two switches, or "".
 func presetOf(k config.Keep) string {
 	k.All, k.Hourly = false, nil
-	if k == (config.Keep{}) {
-		return config.KeepRules[0].Name
-	}
+	k = k.OrDefault()
 	if i := slices.IndexFunc(config.KeepRules, func(r config.KeepRule) bool { return r.Keep == k }); i >= 0 {
 		return config.KeepRules[i].Name
 	}
@@ -230,11 +228,7 @@ func (w *Web) proposal(r *http.Request) (current, next *config.User, err error) 
 	if !setValue(next, r.FormValue("name"), r.FormValue("value")) {
 		return nil, nil, &pageError{http.StatusBadRequest, "There is no such setting.", nil}
 	}
-
-	// Without any rule, the settings file means the default policy.
-	if next.Keep.WithHourly(nil) == (config.Keep{}) {
-		next.Keep = config.KeepRules[0].Keep.WithHourly(next.Keep.Hourly)
-	}
+	next.Keep = next.Keep.OrDefault()
 	return current, next, nil
 }
 

@@ -39,9 +39,7 @@ func (k Keep) HourlyDays() int {
 // KeepsPromise reports whether the retention policy keeps at least one backup per hour for [PromisedDays] days.
 func (k Keep) KeepsPromise() bool { return k.All || k.HourlyDays() >= PromisedDays }
 
-// complete validates the retention policy, and applies the default policy if no rule is set. A policy that sets only
-// Hourly also gets the other defaults, or it would delete all older history. Any other policy is left as the user wrote
-// it.
+// complete validates the retention policy, and applies [Keep.OrDefault].
 func (k *Keep) complete(d *document) {
 	counts := map[string]int{"hourly": k.HourlyDays(), "daily": k.Daily, "weekly": k.Weekly, "monthly": k.Monthly}
 	for name, n := range counts {
@@ -49,9 +47,16 @@ func (k *Keep) complete(d *document) {
 			d.fail("keep."+name, "%d is not a number of backups", n)
 		}
 	}
-	if *k == (Keep{Hourly: k.Hourly}) {
-		*k = KeepRules[0].Keep.WithHourly(k.Hourly)
+	*k = k.OrDefault()
+}
+
+// OrDefault returns the policy that k means in a settings file, which is the default policy if no rule is set. A policy
+// that sets only Hourly also gets the other defaults, or it would delete all older history.
+func (k Keep) OrDefault() Keep {
+	if k == (Keep{Hourly: k.Hourly}) {
+		return KeepRules[0].Keep.WithHourly(k.Hourly)
 	}
+	return k
 }
 
 // WithHourly returns k with another value for Hourly.
