@@ -115,6 +115,10 @@ func describe(e daemon.Event, now time.Time) activityLine {
 	case daemon.TaskDone:
 		l.Text = cmp.Or(taskNames[e.Task], "Maintained") + " the backups on " + e.Target
 		l.Detail = human.Sentence(e.Result)
+		if e.Task == "restore_test" && e.Result == "" {
+			l.Text = "Found no files for a restore test on " + e.Target
+			l.Tone = ""
+		}
 	case daemon.TaskFailed:
 		l.Text = fmt.Sprintf("Maintenance of %q failed", e.Target)
 		l.Detail = human.Sentence(e.Error)

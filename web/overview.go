@@ -167,7 +167,8 @@ type restoreTest struct {
 	Passed bool
 }
 
-// RestoreTest says when a restore was last tested, and with what result. A failure on any target outranks a success.
+// RestoreTest says when a restore was last tested, and with what result. A failure on any target outranks a success,
+// and a run without a result does not count, because it found nothing to restore.
 func (o overviewBody) RestoreTest() restoreTest {
 	day := func(t time.Time) string { return capitalized(human.Day(t, time.Now())) }
 	var last daemon.TaskStatus

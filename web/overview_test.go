@@ -241,6 +241,10 @@ func TestRestoreTestIsEarned(t *testing.T) {
 			t.Errorf("got %+v, want %q", got, want)
 		}
 	}
+
+	if l := describe(daemon.Event{Kind: daemon.TaskDone, Task: "restore_test"}, now); l.Tone == "ok" {
+		t.Errorf("the activity reports a test of no files as %+v", l)
+	}
 }
 
 func TestOverviewSuggestsOneThing(t *testing.T) {

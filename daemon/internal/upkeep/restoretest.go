@@ -68,7 +68,7 @@ func (k keeper) testTarget(
 
 // restoreTest checks that the backups in repo can be restored. It restores sample files from each folder's newest
 // snapshot and verifies their metadata. If the original file is unchanged, it compares the contents too. Database dumps
-// are tested by loading them into an empty server.
+// are tested by loading them into an empty server. The result has no text if nothing could be tested.
 func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, error) {
 	all, err := repo.Snapshots(ctx)
 
@@ -116,6 +116,11 @@ func (k keeper) restoreTest(ctx context.Context, repo *backup.Repo) (Result, err
 	}
 	if refused != nil {
 		return Result{}, refused
+	}
+
+	loaded := func(dump problem.Problem) bool { return dump.Severity != problem.Warning }
+	if files == 0 && !slices.ContainsFunc(dumps, loaded) {
+		return Result{Dumps: dumps}, nil
 	}
 	text := fmt.Sprintf("Restore test: %d of %s verified", files, human.Count(files, "file"))
 	return Result{Text: text, Dumps: dumps}, nil

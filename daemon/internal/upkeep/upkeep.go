@@ -48,7 +48,7 @@ type Part = maintenance.Part
 
 // Result describes one run of a task.
 type Result struct {
-	Text string // one line
+	Text string // one line; empty if there was nothing to examine
 	Part Part   // the part examined; everything if it has no Width
 
 	// Dumps says for each database dump whether a restore test could load it.

@@ -342,8 +342,8 @@ func TestRestoreTestSilentChange(t *testing.T) {
 // TestRestoreTestSingleFile: a folder in the settings may be a single file, or may not exist yet.
 func TestRestoreTestSingleFile(t *testing.T) {
 	h := newHome(t)
-	if got, err := h.run("restore_test"); err != nil || !strings.Contains(got, "0 of 0 files") {
-		t.Errorf("%q, %v", got, err)
+	if got, err := h.run("restore_test"); err != nil || got != "" {
+		t.Errorf("without a file to test: %q, %v", got, err)
 	}
 	h.write("one", "content")
 	h.source = filepath.Join(h.source, "one")
