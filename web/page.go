@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -88,7 +89,7 @@ var frame = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("frame.html").Funcs(template.FuncMap{
 		"icon": icon, "link": link, "home": home, "name": plainName, "join": human.And, "version": coffer.Version,
 		"tone": toneClass, "anyIcon": anyIcon, "rewind": rewindLink, "number": number, "next": func(i int) int { return i + 1 },
-		"words": inPlainWords, "lost": lostItem,
+		"lost": lostItem,
 
 		"labelled": labelled, "plain": plain, "capital": capitalized, "place": placeOf, "iconFor": fileIcon, "photo": photoLink,
 		"local": linkToLocal, "folder": filepath.Dir, "day": func(t time.Time) string { return human.Day(t, time.Now()) },
@@ -120,6 +121,22 @@ func home(path string) string {
 		return homeName
 	}
 	return human.Printable(strings.TrimPrefix(path, "~/"))
+}
+
+// terminalWords matches what [plain] replaces: the "~" or "~/" with which a path begins, and "this machine". It also
+// matches quoted text, so that nothing inside it matches.
+var terminalWords = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|(?:^|\s)~(?:/|\B)|\b[Tt]his machine\b`)
+
+// plain makes a sentence that the web UI shares with the CLI printable, names its folders as [home] does, and calls the
+// machine a computer. Quoted text stays as it is, because it may be a command that the user is asked to approve.
+func plain(text string) string {
+	words := strings.NewReplacer("~/", "", "~", homeName, "machine", "computer")
+	return terminalWords.ReplaceAllStringFunc(human.Printable(text), func(found string) string {
+		if strings.HasPrefix(found, `"`) {
+			return found
+		}
+		return words.Replace(found)
+	})
 }
 
 // plainName returns the name of a file or folder without the folders above it, such as "Pictures".

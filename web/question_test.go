@@ -40,15 +40,16 @@ func TestDeletionNeedsTick(t *testing.T) {
 	})
 }
 
-func TestInPlainWords(t *testing.T) {
+func TestPlain(t *testing.T) {
 	for text, want := range map[string]string{
 		"Remove ~/Pictures/2019 from the backups": "Remove Pictures/2019 from the backups",
 		"Delete 2 backups of ~, from today":       "Delete 2 backups of Home, from today",
 		"~/a and ~":                               "a and Home",
 		`Before "a\"b": "rm \" ~/x"`:              `Before "a\"b": "rm \" ~/x"`,
+		`This machine's "this machine"`:           `This computer's "this machine"`,
 		"~anna and notes.txt~ stay":               "~anna and notes.txt~ stay",
 	} {
-		if got := inPlainWords(text); got != want {
+		if got := plain(text); got != want {
 			t.Errorf("%q becomes %q, want %q", text, got, want)
 		}
 	}

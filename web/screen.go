@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -265,22 +264,6 @@ func (v screenView) Elapsed() string {
 		return ""
 	}
 	return fmt.Sprintf("%d:%02d", seconds/60, seconds%60)
-}
-
-// tildeInText matches the "~" or "~/" with which a path begins. It also matches quoted text, which may be a command.
-var tildeInText = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|(?:^|\s)~(?:/|\B)`)
-
-// inPlainWords makes a sentence of the CLI printable, and names its folders as [home] does.
-func inPlainWords(text string) string {
-	return tildeInText.ReplaceAllStringFunc(human.Printable(text), func(found string) string {
-		if strings.HasPrefix(found, `"`) {
-			return found
-		}
-		if space, isBelow := strings.CutSuffix(found, "~/"); isBelow {
-			return space
-		}
-		return strings.TrimSuffix(found, "~") + homeName
-	})
 }
 
 // PaperLink returns the URL of the question's printable PDF with the given index. The URL ends with the document's

@@ -3,16 +3,13 @@ package web
 import (
 	"cmp"
 	"net/http"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"coffer/backup/change"
 	"coffer/daemon"
 	"coffer/internal/action"
 	"coffer/internal/advice"
-	"coffer/internal/human"
 	"coffer/internal/problem"
 )
 
@@ -92,16 +89,6 @@ func (w *Web) remedyFrom(hint advice.Hint) remedy {
 // Suggested returns the index of the step with the primary button, or -1.
 func (r remedy) Suggested() int {
 	return slices.IndexFunc(r.Steps, func(s step) bool { return s.Button != nil })
-}
-
-// homePrefix matches the "~/" with which a path below the home folder begins.
-var homePrefix = regexp.MustCompile(`(^|\s)~/`)
-
-var plainWords = strings.NewReplacer(" ~ ", " "+homeName+" ", "this machine", "this computer", "This machine", "This computer")
-
-// plain formats a sentence that the web UI shares with the CLI, so that folders go by their names.
-func plain(text string) string {
-	return human.Printable(plainWords.Replace(homePrefix.ReplaceAllString(text, "$1")))
 }
 
 // attack is the view of the open ransomware alerts.
