@@ -32,10 +32,7 @@ func (a *App) Off(ctx context.Context, m *machine.Machine, yes bool) error {
 		}
 	}
 
-	if err := service.Stop(ctx, m.Settings); err != nil {
-		return err
-	}
-	if err := m.Off(); err != nil {
+	if err := TurnOff(ctx, m, func() error { return service.Stop(ctx, m.Settings) }); err != nil {
 		return err
 	}
 
@@ -44,4 +41,17 @@ func (a *App) Off(ctx context.Context, m *machine.Machine, yes bool) error {
 		a.detail("%s  %s", t.Name, t.Address())
 	}
 	return nil
+}
+
+// TurnOff keeps the service from starting again, calls endWork, and then removes the key from m. Once endWork has
+// returned, the service must have stopped or be idle, because running work would write its state again. Nothing changes
+// if the first step fails, since a service without a key would fail at every login.
+func TurnOff(ctx context.Context, m *machine.Machine, endWork func() error) error {
+	if err := service.Disable(ctx); err != nil {
+		return fmt.Errorf("coffer is still on, because its automatic start could not be turned off: %w", err)
+	}
+	if err := endWork(); err != nil {
+		return err
+	}
+	return m.Off()
 }

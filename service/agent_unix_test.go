@@ -21,7 +21,7 @@ p = plistlib.load(sys.stdin.buffer); print(p["Label"], p["RunAtLoad"], *p["Progr
 	if got, _ := os.ReadFile(m.Path("loaded")); string(got) != `coffer True service <Ann & "Ben">`+"\n" {
 		t.Errorf("launchd would read %q", got)
 	}
-	must(t, removeLogin(t.Context()))
+	must(t, removeLogin())
 	if _, err := os.Stat(agentFile()); err == nil {
 		t.Error("the agent still exists")
 	}

@@ -49,7 +49,8 @@ func addLogin(ctx context.Context, args []string) error {
 		list += "<string>" + html.EscapeString(arg) + "</string>"
 	}
 
-	if err := errors.Join(removeLogin(ctx), os.MkdirAll(filepath.Dir(agentFile()), 0o755)); err != nil {
+	unloadLogin(ctx)
+	if err := errors.Join(removeLogin(), os.MkdirAll(filepath.Dir(agentFile()), 0o755)); err != nil {
 		return err
 	}
 	if err := durable.WriteFile(agentFile(), fmt.Appendf(nil, agent, list), 0o644); err != nil {
@@ -67,15 +68,17 @@ func addLogin(ctx context.Context, args []string) error {
 	return err
 }
 
-// removeLogin undoes addLogin.
-func removeLogin(ctx context.Context) error {
-	// The file goes first, because the caller may be the service that launchctl ends.
-	err := os.Remove(agentFile())
-	_ = command(ctx, "launchctl", "bootout", domain()+"/coffer") // it may not be loaded
-	if !errors.Is(err, fs.ErrNotExist) {
+// removeLogin stops coffer from starting at login.
+func removeLogin() error {
+	if err := os.Remove(agentFile()); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil
+}
+
+// unloadLogin makes launchd end and forget the agent of this session.
+func unloadLogin(ctx context.Context) {
+	_ = command(ctx, "launchctl", "bootout", domain()+"/coffer") // it may not be loaded
 }
 
 // Outdated reports whether the service runs an old copy of this program. Only Windows installs such a copy, so the

@@ -63,7 +63,7 @@ func addLogin(_ context.Context, args []string) error {
 
 // removeLogin stops coffer from starting at login. It keeps the copy of coffer.exe that addLogin installed, because
 // the user may need it to restore files.
-func removeLogin(context.Context) error {
+func removeLogin() error {
 	key, err := registry.OpenKey(registry.CURRENT_USER, runKey, registry.SET_VALUE)
 	if err == nil {
 		defer key.Close()
@@ -74,6 +74,9 @@ func removeLogin(context.Context) error {
 	}
 	return err
 }
+
+// unloadLogin does nothing on Windows, which keeps no record of the programs that it has started at login.
+func unloadLogin(context.Context) {}
 
 // Outdated reports whether this executable is newer than the installed copy that the service runs, in which case
 // [Start] replaces the copy. It compares mtimes, which for a release are the time of its commit.

@@ -70,7 +70,7 @@ func Start(ctx context.Context, file string, c *config.User) error {
 func startUnit(ctx context.Context) error {
 	me, err := user.Current()
 	if !hasSystemd() || os.Geteuid() == 0 || err != nil {
-		return systemctl(ctx, "enable")
+		return systemctl(ctx, "enable", "--now")
 	}
 
 	// Lingering makes systemd run the units of a user who is not logged in.
@@ -86,7 +86,7 @@ func startUnit(ctx context.Context) error {
 
 	turnOn := advice.Do("Lingering is off, and polkit is missing or does not let you turn it on. Type",
 		action.Shell("sudo loginctl enable-linger "+human.ShellWord(me.Username)))
-	switch err := systemctl(ctx, "enable"); {
+	switch err := systemctl(ctx, "enable", "--now"); {
 	case err != nil && !lingers:
 		return errhint.Advise(fmt.Errorf("the service did not start: %w", err), turnOn.Do("Then", action.StartService))
 	case err != nil:
@@ -97,23 +97,24 @@ func startUnit(ctx context.Context) error {
 	return nil
 }
 
-// Stop stops the service, and keeps systemd or the next login from starting it again.
+// Stop stops the service, however it was started. It must not be called from within the service, which would end first.
 func Stop(ctx context.Context, c *config.User) error {
 	err := NewClient(c.Control).Stop(ctx) // the user may have started it by hand
-	return errors.Join(err, disable(ctx))
-}
-
-// StopSelf is like [Stop] for a caller inside the service, which ends with it. It returns only if something fails.
-func StopSelf(ctx context.Context, c *config.User) error {
-	err := disable(ctx)
-	return errors.Join(err, NewClient(c.Control).Stop(ctx))
-}
-
-// disable keeps systemd or the next login from starting the service. It may stop the service too.
-func disable(ctx context.Context) error {
 	switch {
 	case AtLogin:
-		return removeLogin(ctx)
+		unloadLogin(ctx)
+	case hasSystemd():
+		// A unit that is starting, or waiting to restart, does not answer.
+		err = errors.Join(err, systemctl(ctx, "stop"))
+	}
+	return err
+}
+
+// Disable keeps systemd or the next login from starting the service. A running service continues.
+func Disable(ctx context.Context) error {
+	switch {
+	case AtLogin:
+		return removeLogin()
 	case hasSystemd():
 		return systemctl(ctx, "disable")
 	}
@@ -150,16 +151,15 @@ func hasSystemd() bool {
 	return err == nil
 }
 
-// systemctl runs "systemctl VERB --now" for the unit of this user. The verb "enable" also starts the unit, and
-// "disable" also stops it.
-func systemctl(ctx context.Context, verb string) error {
-	switch {
-	case !hasSystemd():
+// systemctl runs systemctl with args on the unit of this user.
+func systemctl(ctx context.Context, args ...string) error {
+	if !hasSystemd() {
 		return ErrNoSystemd
-	case os.Geteuid() == 0:
-		return command(ctx, "systemctl", verb, "--now", "coffer.service")
 	}
-	return command(ctx, "systemctl", "--user", verb, "--now", "coffer.service")
+	if os.Geteuid() != 0 {
+		args = append([]string{"--user"}, args...)
+	}
+	return command(ctx, "systemctl", append(args, "coffer.service")...)
 }
 
 // command runs a program, and adds its output to the error.

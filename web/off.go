@@ -8,6 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"coffer/app"
 	"coffer/daemon"
 	"coffer/internal/advice"
 	"coffer/service"
@@ -20,7 +21,7 @@ func isWorking(st daemon.Status) bool {
 	return slices.ContainsFunc(st.Targets, func(t daemon.TargetStatus) bool { return t.Busy })
 }
 
-// turnOff does what "coffer off" does. The service cannot answer once it has stopped, so here the key is removed first.
+// turnOff calls [app.TurnOff] from within the service. Since a stopped service cannot answer, it only pauses until then.
 func (w *Web) turnOff(rw http.ResponseWriter, r *http.Request) error {
 	if err := w.mayChangeAlerts(); err != nil {
 		return err
@@ -40,20 +41,25 @@ func (w *Web) turnOff(rw http.ResponseWriter, r *http.Request) error {
 		return &pageError{http.StatusConflict, "coffer is still working on your backups.", advice.Say("Try again when it has finished.")}
 	}
 
-	// An alert that is still unsent when the service stops would be lost.
-	w.alertOwner("coffer was turned off")
-	sending, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), lastAlertWait)
-	defer cancel()
-	w.config.AwaitAlerts(sending)
+	// Closing the tab must not stop this halfway.
+	ctx := context.WithoutCancel(r.Context())
+	sendLastAlert := func() error {
+		// An alert that is still unsent when the service stops would be lost.
+		w.alertOwner("coffer was turned off")
+		sending, cancel := context.WithTimeout(ctx, lastAlertWait)
+		defer cancel()
+		w.config.AwaitAlerts(sending)
+		return nil
+	}
 
 	m := w.config.Machine()
-	if err := m.Off(); err != nil {
+	if err := app.TurnOff(ctx, m, sendLastAlert); err != nil {
 		return err
 	}
 	w.access.render(rw, http.StatusOK, "frame.html", framed{Page: page{Name: "ended", Title: "coffer is off", Body: st}, URL: r.URL})
 
 	go func() {
-		if err := service.StopSelf(context.WithoutCancel(r.Context()), m.Settings); err != nil {
+		if err := service.NewClient(m.Settings.Control).Stop(ctx); err != nil {
 			w.log.Warn("web: stopping the service", zap.Error(err))
 		}
 	}()

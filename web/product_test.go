@@ -38,9 +38,10 @@ const playSystemd = `mount -t tmpfs none /run
 mkdir -p /run/systemd/system /run/user/` + nobody + `/systemd/private
 exec setpriv --reuid ` + nobody + ` --regid ` + nobody + ` --clear-groups "$@"`
 
-// systemctl plays the program of systemd. Its service does not start if the file ~/.broken exists.
+// systemctl plays the program of systemd. It fails if the file ~/.broken exists.
 const systemctl = `#!/bin/sh
 [ -e ~/.broken ] && echo "Job for coffer.service failed." && exit 1
+[ "$2" = enable ] || exit 0
 cofferd >~/.service.log 2>&1 &
 echo $! >>~/.service.pid
 while kill -0 $! && ! coffer status --json 2>&1 | grep -q '"started"'; do sleep 0.1; done

@@ -152,12 +152,22 @@ func TestTurnOffInService(t *testing.T) {
 	c.Sh("test -e .local/state/coffer/backup.key")
 	u.submit("/settings/off", nil)
 	u.sees("Nothing was changed")
-	testuser.Retry(t, "the end of all work", func() error {
-		if resp := u.submit("/settings/off", url.Values{"sure": {"1"}}); resp.StatusCode != http.StatusOK {
-			return fmt.Errorf("the page says\n%s", u.page)
-		}
-		return nil
-	})
+	turnOff := func() {
+		testuser.Retry(t, "the end of all work", func() error {
+			if resp := u.submit("/settings/off", url.Values{"sure": {"1"}}); resp.StatusCode == http.StatusConflict {
+				return fmt.Errorf("the page says\n%s", u.page)
+			}
+			return nil
+		})
+	}
+
+	// The key stays if the service would start again.
+	c.Sh("touch .broken")
+	turnOff()
+	u.sees("its automatic start could not be turned off", "!coffer is off")
+	c.Sh("rm .broken; test -e .config/coffer/coffer.toml; test -e .local/state/coffer/backup.key")
+
+	turnOff()
 	u.sees("coffer is off")
 
 	// The service ends, the key is gone, and the paper key still opens the backups.
