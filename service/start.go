@@ -126,10 +126,8 @@ func Command(verb string) action.Action {
 	switch {
 	case AtLogin:
 		return action.StartService
-	case runtime.GOOS != "linux":
-		return action.RunService
 	case !hasSystemd():
-		return action.Shell("cofferd")
+		return action.RunService
 	case os.Geteuid() == 0:
 		return action.Shell("systemctl " + verb + " coffer")
 	default:

@@ -34,7 +34,7 @@ service, for example after an update.`,
 		}),
 	})
 
-	// On Linux, people use cofferd and systemctl.
+	// On Linux, people use systemctl. Without systemd, the setup and the status suggest this command.
 	cmd.Hidden = runtime.GOOS == "linux"
 	cmd.Flags().BoolVar(&supervise, "supervise", false, "log to service.log and restart after a crash")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
