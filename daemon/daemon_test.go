@@ -26,6 +26,7 @@ import (
 	"coffer/internal/errhint"
 	"coffer/internal/notify"
 	"coffer/internal/problem"
+	"coffer/internal/udisks"
 	"coffer/machine"
 	"coffer/test/need"
 	"coffer/upstream"
@@ -841,6 +842,34 @@ func TestMount(t *testing.T) {
 		time.Sleep(time.Minute)
 		if st := b.Status().Targets[0]; mounts != 2 || st.Here || st.Mount != "" {
 			t.Errorf("mounted %d times: %+v", mounts, st)
+		}
+	})
+}
+
+// Eject pauses only the backups to its disk, and they continue if the disk stays in use.
+func TestEject(t *testing.T) {
+	inBubble(t, func(t *testing.T, state string, _ time.Time) {
+		b := begin(t, state, func(b bench, c *setup) {
+			bothTargets(b, c)
+			b.disks.plug(usbDisk)
+			b.home.takes["docs"], b.usb.takes["docs"] = time.Hour, time.Hour
+			c.eject = func(context.Context, string) error { return udisks.ErrBusy }
+		}, testFolder("docs"))
+		time.Sleep(10 * time.Minute)
+
+		ejected := make(chan error, 1)
+		go func() { ejected <- b.Eject(t.Context(), "usb") }()
+		time.Sleep(busyDisk / 2)
+		if home, usb := b.at(0), b.at(1); b.Status().Paused || home.State != "running" || usb.State == "running" {
+			t.Errorf("while ejecting: %+v and %+v", home, usb)
+		}
+		if err := <-ejected; !errors.Is(err, udisks.ErrBusy) {
+			t.Errorf("got %v, want a busy disk", err)
+		}
+
+		time.Sleep(10 * time.Minute)
+		if home, usb := len(b.home.runs()), len(b.usb.runs()); home != 1 || usb != 2 {
+			t.Errorf("%d backups to the folder and %d to the disk, want 1 and 2", home, usb)
 		}
 	})
 }

@@ -52,3 +52,11 @@ func (d *Daemon) pauseLeft() time.Duration {
 	}
 	return max(end-d.clock(), 0)
 }
+
+// pauseLeft is like [Daemon.pauseLeft], but a target is also paused while its disk is being ejected.
+func (t *target) pauseLeft() time.Duration {
+	if t.ejects.Load() > 0 {
+		return untilResumed
+	}
+	return t.daemon.pauseLeft()
+}

@@ -37,6 +37,7 @@ type system struct {
 	flush      func(path string) error
 	device     func(uuid string) string // path of the disk's device; "": the disk is not plugged in
 	mount      func(ctx context.Context, uuid string) error
+	eject      func(ctx context.Context, uuid string) error
 	missing    func(path string) bool
 	hold       func(context.Context, config.Power) string
 	shell      func(ctx context.Context, user, line string) error
@@ -61,6 +62,7 @@ var realSystem = system{
 	flush:      disk.Flush,
 	device:     disk.Device,
 	mount:      udisks.Mount,
+	eject:      udisks.Eject,
 	missing:    missing,
 	hold:       power.Hold,
 	shell:      apps.RunShell,

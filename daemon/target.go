@@ -49,6 +49,7 @@ type target struct {
 	inspecting   sync.Mutex    // held during checkPrograms
 	slots        chan struct{} // has room for the running backups
 	longSlot     chan struct{} // has room for one long backup; see acquireSlot
+	ejects       atomic.Int32  // number of running calls of [Daemon.Eject] for the disk
 
 	mu          sync.Mutex
 	here        bool // the disk is mounted, or the folder existed at the last access

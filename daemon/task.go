@@ -140,7 +140,7 @@ func (t *target) runTasks(ctx context.Context) {
 // protect writes Reed-Solomon parity for the objects that the service has added to the target. If there are no such
 // objects, it does not access the target, so an idle disk can stay asleep.
 func (t *target) protect(ctx context.Context) {
-	if t.isSecondary() || t.store().Unprotected() == 0 || !t.isHere() || t.daemon.pauseLeft() != 0 {
+	if t.isSecondary() || t.store().Unprotected() == 0 || !t.isHere() || t.pauseLeft() != 0 {
 		return
 	}
 	done := t.beginUse()
@@ -163,7 +163,7 @@ func (t *target) tasksWait() bool {
 func (t *target) dueTask(within time.Duration) (next upkeep.Task, due bool) {
 	for _, task := range t.tasks() {
 		if t.record(task).Due <= t.daemon.clock()+within {
-			return task, t.isHere() && t.daemon.pauseLeft() == 0 && t.holdReason() == ""
+			return task, t.isHere() && t.pauseLeft() == 0 && t.holdReason() == ""
 		}
 	}
 	return next, false
