@@ -21,24 +21,34 @@ const udisksName = "org.freedesktop.UDisks2"
 var ErrBusy = errors.New("the disk is in use")
 
 // Eject unmounts the disk with the UUID and, if possible, switches it off. It returns [ErrBusy] if a program uses the
-// disk.
+// disk or another of its partitions is mounted, and can then be called again.
 func Eject(ctx context.Context, uuid string) error {
 	return withBlock(ctx, uuid, func(u *client, block dbus.ObjectPath, about properties) error {
-		if err := u.call(block, "Filesystem.Unmount"); err != nil {
-			var answer dbus.Error
-			if errors.As(err, &answer) && answer.Name == udisksName+".Error.DeviceBusy" {
-				return fmt.Errorf("%w: %w", ErrBusy, err)
-			}
+		switch err := u.call(block, "Filesystem.Unmount"); {
+		case isError(err, "DeviceBusy"):
+			return fmt.Errorf("%w: %w", ErrBusy, err)
+		case err != nil && !isError(err, "NotMounted"):
 			return fmt.Errorf("unmounting the disk: %w", err)
 		}
 
-		// The disk is safe to unplug now, so errors do not matter. A loop device supports neither call.
+		// A disk that cannot be switched off is still safe to unplug, unless it has another file system in use.
+		// PowerOff does not tell, because it also refuses if another slot of a card reader is in use. A loop device
+		// supports neither call.
 		drive, _ := about["Drive"].Value().(dbus.ObjectPath)
-		if u.call(drive, "Drive.PowerOff") != nil {
-			_ = u.call(drive, "Drive.Eject")
+		if u.call(drive, "Drive.PowerOff") == nil {
+			return nil
+		}
+		if err := u.call(drive, "Drive.Eject"); isError(err, "DeviceBusy") {
+			return fmt.Errorf("%w: %w", ErrBusy, err)
 		}
 		return nil
 	})
+}
+
+// isError reports whether err is the udisks error with the given name.
+func isError(err error, name string) bool {
+	answer, ok := errors.AsType[dbus.Error](err)
+	return ok && answer.Name == udisksName+".Error."+name
 }
 
 // Mount mounts the disk with this UUID, at the same place as the desktop does.
