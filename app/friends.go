@@ -122,7 +122,7 @@ func (a *App) askInvitation(ctx context.Context, v *client.Client, newVault bool
 		Title: "Enter your invitation",
 		Text: "A password needs a coffer server, which stops anyone from guessing it. " +
 			"Ask someone who has one to invite you. If the server is yours, enter the address and code that it showed you.",
-		Fields: []ask.Field{{Label: "Invitation or code", Kind: ask.Code, Check: required}},
+		Fields: []ask.Field{{Label: "Invitation or code", Example: "anna.example.org ABCD-EFGH-JKMN-PQRS", Kind: ask.Code, Check: required}},
 		Button: "Use the invitation",
 	}
 	q.Check = func(answer ask.Answer) (err error) {

@@ -16,6 +16,7 @@ import (
 	"coffer/internal/advice"
 	"coffer/internal/ask"
 	"coffer/internal/config"
+	"coffer/internal/disk"
 	"coffer/internal/errhint"
 	"coffer/internal/human"
 	"coffer/machine"
@@ -84,7 +85,7 @@ func (a *App) MakeRoom(ctx context.Context, m *machine.Machine, name string) (*R
 			advice.Say(summary).Do("Use a bigger disk", action.MoveTarget).Do("Or leave files out", action.Skip))
 	}
 	if a.Interactive {
-		return result, a.offerRoom(ctx, t, summary, survey.Choices)
+		return result, a.offerRoom(ctx, t, summary, survey)
 	}
 
 	a.say("%s", summary)
@@ -223,10 +224,10 @@ func periodOf(snapshots []*snapshot.Snapshot) string {
 }
 
 // offerRoom lets the user pick one of the choices, and carries it out.
-func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, choices []room.Choice) error {
+func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, survey *room.Survey) error {
 	var chosen room.Choice
 	choose := func(ctx context.Context) (err error) {
-		chosen, err = a.chooseRoom(ctx, t, summary, choices)
+		chosen, err = a.chooseRoom(ctx, t, summary, survey)
 		switch {
 		case err != nil || chosen.Kind == room.Move:
 			return err
@@ -252,10 +253,23 @@ func (a *App) offerRoom(ctx context.Context, t *machine.Target, summary string, 
 	return nil
 }
 
-func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string, choices []room.Choice) (room.Choice, error) {
+// spaceOn returns what fills the disk of t, or nil if t is not on a connected disk.
+func spaceOn(t *machine.Target, survey *room.Survey) *ask.Space {
+	if t.Disk == "" {
+		return nil
+	}
+	d, err := disk.Find(t.Disk)
+	if err != nil || d.Size <= 0 {
+		return nil
+	}
+	free := min(survey.Free, d.Size)
+	return &ask.Space{Backups: survey.Used, Other: max(d.Size-free-survey.Used, 0), Free: free}
+}
+
+func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string, survey *room.Survey) (room.Choice, error) {
 	var shown []ask.Choice
 	risky := 0
-	for i, c := range choices {
+	for i, c := range survey.Choices {
 		d := describeChoice(t, c)
 		choice := ask.Choice{Value: strconv.Itoa(i), Name: d.Text, Icon: "trash", Rare: !c.Recommended()}
 		choice.Suggested = i == 0 && c.Recommended()
@@ -280,6 +294,7 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 	answer, err := a.question(ctx, ask.Question{
 		Title:   "Make room",
 		Text:    summary,
+		Space:   spaceOn(t, survey),
 		Choices: ask.Among(shown...),
 		Others:  "Or delete backups that coffer would keep. You will see what is lost first.",
 		More:    "More ways to make room",
@@ -292,7 +307,7 @@ func (a *App) chooseRoom(ctx context.Context, t *machine.Target, summary string,
 	if i < 0 {
 		return room.Choice{}, fmt.Errorf("%q is not one of the choices", value)
 	}
-	return choices[i], nil
+	return survey.Choices[i], nil
 }
 
 // deleteForRoom deletes exactly the snapshots that the user has been shown, and frees their space.

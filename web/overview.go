@@ -23,6 +23,9 @@ import (
 	"coffer/machine/history"
 )
 
+// canEject is false on the systems where people eject a disk on their desktop.
+const canEject = runtime.GOOS == "linux"
+
 type overviewBody struct {
 	daemon.Status
 	Inventory history.Inventory
@@ -35,7 +38,7 @@ type overviewBody struct {
 	Deletions []change.Deletion // newest first
 
 	Tomorrow time.Duration // until tomorrow morning
-	CanEject bool          // on other systems than Linux, people eject on their desktop
+	CanEject bool
 }
 
 // overview shows the start page: what is safe or, in trouble, the worst problem and its steps. It reads no backups from a
@@ -49,7 +52,7 @@ func (w *Web) overview(*http.Request) (page, error) {
 		Others:    st.Rest(),
 		Deletions: m.Deletions(),
 		Tomorrow:  untilMorning(calendar.Now()),
-		CanEject:  runtime.GOOS == "linux",
+		CanEject:  canEject,
 	}
 	slices.SortStableFunc(b.Deletions, func(x, y change.Deletion) int { return y.Time.Compare(x.Time) })
 

@@ -82,6 +82,7 @@ func TestMakeRoomInChromium(t *testing.T) {
 	p.sees("", "Make room")
 	p.chooses("Make room")
 	p.sees("1-choices", "Or delete backups that coffer would keep")
+	p.sees("", "Everything else, ")
 	p.chooses("Remove Pictures")
 	p.sees("2-leave-out", "out of future backups")
 	p.chooses("Leave it out")

@@ -240,6 +240,19 @@ func (v screenView) ListsDisks() bool {
 	return slices.ContainsFunc(v.Cards, func(c choiceView) bool { return c.Size > 0 })
 }
 
+// Shares returns the used parts of the disk that the open question is about, or nil.
+func (v screenView) Shares() []share {
+	s := v.Question.Space
+	if s == nil {
+		return nil
+	}
+	size := s.Backups + s.Other + s.Free
+	return []share{
+		{"Your backups", s.Backups, 0, percent(s.Backups, size)},
+		{"Everything else", s.Other, percent(s.Backups, size), percent(s.Other, size)},
+	}
+}
+
 // Deletion returns what the open question would delete, or nil.
 func (v screenView) Deletion() *ask.Deletion {
 	if v.Question == nil || v.Question.Decision == nil {

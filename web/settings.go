@@ -300,5 +300,7 @@ func (w *Web) showPlace(r *http.Request) (page, error) {
 	if i < 0 {
 		return page{}, errNoPage
 	}
-	return page{Name: "place", Title: all[i].Name, Body: map[string]any{"Place": placeOf(all[i]), "Only": len(all) == 1}}, nil
+	return page{Name: "place", Title: all[i].Name, Body: map[string]any{
+		"Place": placeOf(all[i]), "Only": len(all) == 1, "CanEject": canEject,
+	}}, nil
 }

@@ -50,6 +50,9 @@ type Question struct {
 	// More labels the closed section in which the web UI lists the choices that are [Choice.Folded].
 	More string
 
+	// Space describes the disk that the question is about, which the web UI draws as a bar. It may be nil.
+	Space *Space
+
 	// Decision is set by [Decide].
 	Decision *Decision
 
@@ -75,6 +78,9 @@ type Question struct {
 	// Check, if not nil, validates the answer; on error, the screen is shown again. It must not ask questions itself.
 	Check func(Answer) error
 }
+
+// Space divides the capacity of a disk. All values are bytes.
+type Space struct{ Backups, Other, Free int64 }
 
 // Choice is one of the answers to a question.
 type Choice struct {
