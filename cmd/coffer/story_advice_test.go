@@ -132,6 +132,7 @@ type debt struct {
 	path     string
 	version  stamp
 	harmedAt time.Time
+	inPlace  bool // the file was encrypted under its own name, so it is not missing
 	noticed  bool // coffer has warned of the harm
 }
 
@@ -372,12 +373,14 @@ func (w *world) victims(n int) []string {
 
 // encrypt replaces files by ciphertext: in place, under a longer name or under a new name.
 func (w *world) encrypt(paths []string, style int) {
-	w.noteHarm(paths)
+	debts := w.noteHarm(paths)
 	files := w.observe().files
 	for _, path := range paths {
 		name, _ := pick(style, attacks...)(path, w.sequence)
 		if name != path {
 			w.write(path, "")
+		} else if i := slices.IndexFunc(debts, func(d *debt) bool { return d.path == path }); i >= 0 {
+			debts[i].inPlace = true
 		}
 		w.writeVersion(name, fileVersion{data: ciphertext(files[path]), ruined: true})
 	}
@@ -431,8 +434,8 @@ func (w *world) loseFolder(n int, harm func(file string) error) {
 	}
 }
 
-// noteHarm records the debts for files that are about to be destroyed.
-func (w *world) noteHarm(paths []string) {
+// noteHarm records and returns the debts for files that are about to be destroyed.
+func (w *world) noteHarm(paths []string) (added []*debt) {
 	f := w.follower
 	for _, path := range paths {
 		d := &debt{path: path, harmedAt: time.Now()}
@@ -443,9 +446,11 @@ func (w *world) noteHarm(paths []string) {
 			}
 		}
 		if d.version != 0 {
-			f.debts = append(f.debts, d)
+			added = append(added, d)
 		}
 	}
+	f.debts = append(f.debts, added...)
+	return added
 }
 
 // readTargetContents updates the list of snapshots from the connected targets. It has its own state and cache, so that
@@ -512,7 +517,7 @@ func (w *world) takeStock() {
 
 	// An alert claims that its snapshot precedes the attack. Whatever happened earlier, coffer has missed.
 	for _, alert := range w.open(w.pc).Alerts() {
-		f.notice(alert.Source, alert.Before.Time, time.Now())
+		f.notice(alert.Source, alert.Before.Time, time.Now(), true)
 	}
 }
 
@@ -520,10 +525,11 @@ func (w *world) hasAlert(source string) bool {
 	return slices.ContainsFunc(w.open(w.pc).Alerts(), func(a change.Alert) bool { return a.Source == source })
 }
 
-// notice records that coffer has warned of the harm in a folder during a period.
-func (f *follower) notice(folder string, from, to time.Time) {
+// notice records that coffer has warned of the harm in a folder during a period. Only a ransomware alert covers files
+// that were encrypted in place.
+func (f *follower) notice(folder string, from, to time.Time, isAlert bool) {
 	for _, d := range f.debts {
-		if isIn("~/"+d.path, folder) && d.harmedAt.After(from) && !d.harmedAt.After(to) {
+		if isIn("~/"+d.path, folder) && d.harmedAt.After(from) && !d.harmedAt.After(to) && (isAlert || !d.inPlace) {
 			d.noticed = true
 		}
 	}

@@ -63,11 +63,11 @@ func (w *world) followStatus() (text string, endless bool) {
 // noteWarnings records the harm of which the user sees a warning. Unlike an alert, that of a deletion ends by itself.
 func (w *world) noteWarnings(problems problem.List) {
 	for _, event := range w.open(w.pc).Deletions() {
-		w.follower.notice(event.Path, event.Before.Time, event.Time)
+		w.follower.notice(event.Path, event.Before.Time, event.Time, false)
 	}
 	isMissingDisk := func(p problem.Problem) bool { return p.Kind == problem.MissingDisk }
 	if w.follower.cardGone && slices.ContainsFunc(problems, isMissingDisk) {
-		w.follower.notice("~/"+card, w.follower.cardLost.Add(-1), w.follower.cardLost)
+		w.follower.notice("~/"+card, w.follower.cardLost.Add(-1), w.follower.cardLost, false)
 	}
 }
 

@@ -225,6 +225,11 @@ func (w *world) alarmIsSettled() bool {
 		return false
 	}
 
+	// The last clean backup that is left may be from a time when the album was most of its folder.
+	if w.historyShortened && w.pcCount > 1 {
+		return false
+	}
+
 	then := w.moments[w.dismissedAt].files
 	noisy := 0
 	for _, data := range then {
