@@ -31,6 +31,7 @@ func (r *Browser) Search(
 		spare:   make(chan struct{}, r.chunkStore.Workers()),
 		dirs:    make(map[chunk.ID]*foundDir),
 	}
+	x.relevant.Keep = func(e *tree.Entry) bool { return e.Type == tree.Dir || match(e.Name) }
 
 	// The newest snapshot comes first, because the others share most directories with it.
 	newest := snapshots[len(snapshots)-1]
@@ -39,9 +40,9 @@ func (r *Browser) Search(
 	}
 
 	// Name the roots after their snapshots for error messages.
-	roots := make([]tree.Entry, len(snapshots))
+	roots := make([]*tree.Entry, len(snapshots))
 	for i, s := range snapshots {
-		roots[i] = s.Root
+		roots[i] = new(s.Root)
 		roots[i].Name = "snapshot " + s.ID
 	}
 	found, err := x.subdirs(ctx, roots)
@@ -59,9 +60,10 @@ func (r *Browser) Search(
 
 // searcher is the state of one call of [Browser.Search].
 type searcher struct {
-	browser *Browser
-	match   func(string) bool
-	spare   chan struct{} // contains a value for each additional goroutine
+	browser  *Browser
+	relevant selection // matching entries, and all directories
+	match    func(string) bool
+	spare    chan struct{} // contains a value for each additional goroutine
 
 	mu   sync.Mutex
 	dirs map[chunk.ID]*foundDir
@@ -70,7 +72,7 @@ type searcher struct {
 // foundDir contains the matching entries of a directory, and the subdirectories with such entries. It
 // is nil if there are none.
 type foundDir struct {
-	entries []tree.Entry
+	entries []*tree.Entry
 	below   map[string]*foundDir
 }
 
@@ -87,28 +89,41 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 		return nil, err
 	}
 
-	relevant := func(e *tree.Entry) bool { return e.Type == tree.Dir || x.match(e.Name) }
-	entries, err := x.browser.chunkStore.Select(ctx, id, relevant)
+	entries, err := store.ReadDir(id, func(node chunk.ID) ([]*tree.Entry, []tree.Branch, error) {
+		entries, leaves, err := x.relevant.node(ctx, x.browser, node)
+		x.browser.chunkStore.Prefetch(ctx, store.Leaves(leaves))
+		return entries, leaves, err
+	})
 	if err != nil {
 		return nil, err
 	}
-	below, err := x.subdirs(ctx, entries)
+	var dirs []*tree.Entry
+	for _, e := range entries {
+		if e.Type == tree.Dir {
+			dirs = append(dirs, e)
+		}
+	}
+	below, err := x.subdirs(ctx, dirs)
 	if err != nil {
 		return nil, err
 	}
 
 	// Keep the entries that match, and the subdirectories that lead to a match.
 	var found foundDir
-	for i, e := range entries {
-		if below[i] != nil {
-			if found.below == nil {
-				found.below = make(map[string]*foundDir)
-			}
-			found.below[e.Name] = below[i]
+	for i, sub := range below {
+		if sub == nil {
+			continue
 		}
-		if below[i] != nil || x.match(e.Name) {
-			found.entries = append(found.entries, e)
+		if found.below == nil {
+			found.below = make(map[string]*foundDir)
 		}
+		found.below[dirs[i].Name] = sub
+	}
+	found.entries = entries
+	if len(found.below) < len(dirs) {
+		found.entries = slices.DeleteFunc(slices.Clone(entries), func(e *tree.Entry) bool {
+			return e.Type == tree.Dir && found.below[e.Name] == nil && !x.match(e.Name)
+		})
 	}
 
 	// Another goroutine may have searched the same directory meanwhile. Use its result, because compare skips equal
@@ -118,23 +133,25 @@ func (x *searcher) dir(ctx context.Context, id chunk.ID) (*foundDir, error) {
 	if d, known := x.dirs[id]; known {
 		return d, nil
 	}
-	if found.entries != nil {
+	if len(found.entries) > 0 {
 		d = &found
 	}
 	x.dirs[id] = d
 	return d, nil
 }
 
-// subdirs searches the directories among entries, several at a time. The result has one element for each entry, which
-// is nil unless the entry is a directory with matches.
-func (x *searcher) subdirs(ctx context.Context, entries []tree.Entry) ([]*foundDir, error) {
-	x.browser.chunkStore.Prefetch(ctx, x.unread(store.Subtrees(entries)))
-	found := make([]*foundDir, len(entries))
+// subdirs searches directories, several at a time. The result has one element for each, which is nil unless it has
+// matches.
+func (x *searcher) subdirs(ctx context.Context, entries []*tree.Entry) ([]*foundDir, error) {
+	found, unread := x.known(entries)
+	var ids []chunk.ID
+	for _, i := range unread {
+		ids = append(ids, entries[i].Subtree)
+	}
+	x.browser.chunkStore.Prefetch(ctx, ids)
+
 	g, ctx := errgroup.WithContext(ctx)
-	for i := range entries {
-		if entries[i].Type != tree.Dir || entries[i].Flags&tree.Missing != 0 {
-			continue
-		}
+	for _, i := range unread {
 		search := func() (err error) {
 			found[i], err = x.dir(ctx, entries[i].Subtree)
 			if err != nil {
@@ -159,14 +176,22 @@ func (x *searcher) subdirs(ctx context.Context, entries []tree.Entry) ([]*foundD
 	return found, g.Wait()
 }
 
-// unread filters nodes down to the directories that have not been searched yet.
-func (x *searcher) unread(nodes []chunk.ID) []chunk.ID {
+// known returns the results for the directories that have been searched, and the indexes of those that still have to be.
+func (x *searcher) known(dirs []*tree.Entry) (found []*foundDir, unread []int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return slices.DeleteFunc(nodes, func(id chunk.ID) bool {
-		_, read := x.dirs[id]
-		return read
-	})
+	found = make([]*foundDir, len(dirs))
+	for i, e := range dirs {
+		if e.Type != tree.Dir || e.Flags&tree.Missing != 0 {
+			continue
+		}
+		d, read := x.dirs[e.Subtree]
+		found[i] = d
+		if !read {
+			unread = append(unread, i)
+		}
+	}
+	return found, unread
 }
 
 // compare calls fn for each matching entry that differs between two states of a directory, at any depth. It ignores
@@ -178,7 +203,7 @@ func (x *searcher) compare(before, after *foundDir, path string, fn func(Change)
 	before = cmp.Or(before, new(foundDir))
 	after = cmp.Or(after, new(foundDir))
 
-	for a, b := range tree.Pairs(before.entries, after.entries) {
+	for a, b := range tree.Pairs(unshared(before.entries, after.entries)) {
 		name := cmp.Or(a, b).Name
 		kind := changed(a, b)
 		if kind != "" && kind != "metadata" && x.match(name) {
@@ -186,4 +211,19 @@ func (x *searcher) compare(before, after *foundDir, path string, fn func(Change)
 		}
 		x.compare(before.below[name], after.below[name], tree.Join(path, name), fn)
 	}
+}
+
+// unshared returns copies of the entries of two sorted lists, except those that both point to.
+func unshared(a, b []*tree.Entry) (onlyA, onlyB []tree.Entry) {
+	for len(a)+len(b) > 0 {
+		switch {
+		case len(a) > 0 && len(b) > 0 && a[0] == b[0]:
+			a, b = a[1:], b[1:]
+		case len(b) == 0 || (len(a) > 0 && a[0].Name <= b[0].Name):
+			onlyA, a = append(onlyA, *a[0]), a[1:]
+		default:
+			onlyB, b = append(onlyB, *b[0]), b[1:]
+		}
+	}
+	return onlyA, onlyB
 }

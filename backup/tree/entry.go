@@ -85,16 +85,19 @@ func (e *Entry) Append(b []byte) []byte {
 // the decoding itself.
 type decoder struct {
 	field.Reader
-	text string     // everything that Reader reads
+	text string     // everything that Reader reads; if it is empty, each string gets its own memory
 	ids  []chunk.ID // the content of the entries so far
 }
 
-// string reads a length-prefixed string as a substring of d.text, without allocating.
+// string reads a length-prefixed string as a substring of d.text if possible, which saves an allocation.
 func (d *decoder) string() string {
 	n := d.Length(1)
-	d.Bytes(n)
+	b := d.Bytes(n)
 	if d.Err() != nil {
 		return ""
+	}
+	if d.text == "" {
+		return string(b)
 	}
 	end := len(d.text) - len(d.Rest())
 	return d.text[end-n : end]

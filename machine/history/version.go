@@ -141,13 +141,17 @@ func hasLocalWAL(path string) bool {
 func (l *Listing) versions(ctx context.Context, path string) (all []Version, err error) {
 	why := ErrNotBackedUp
 	isDatabase := false
+	trackers := make(map[string]*snapshot.Tracker) // nested sources have the file at different paths
 	for _, s := range l.newestFirst(ctx, path) {
 		inside, ok := pathIn(s, path)
 		if !ok {
 			continue
 		}
 
-		e, err := l.Repo(s).Stat(ctx, s, inside)
+		if trackers[inside] == nil {
+			trackers[inside] = snapshot.NewTracker(inside, inside+osfs.WAL)
+		}
+		e, err := trackers[inside].Stat(ctx, l.Repo(s).Browser, s, inside)
 		if errors.Is(err, snapshot.ErrNoPath) || l.isCacheMiss(err) {
 			continue
 		}
@@ -160,7 +164,7 @@ func (l *Listing) versions(ctx context.Context, path string) (all []Version, err
 		}
 
 		v := Version{Time: s.Time, Entry: e, Backup: s, Inside: inside, In: l}
-		if v.wal, err = v.findWAL(ctx, isDatabase); err != nil {
+		if v.wal, err = v.findWAL(ctx, trackers[inside], isDatabase); err != nil {
 			return nil, err
 		}
 		isDatabase = isDatabase || v.wal.Size > 0
@@ -180,11 +184,11 @@ func (l *Listing) versions(ctx context.Context, path string) (all []Version, err
 // findWAL returns the entry of v's SQLite write-ahead log, or the zero value if the log is absent or empty. Unless
 // isDatabase is set, findWAL downloads the header to confirm that the file really is such a log. If the header is
 // unavailable, findWAL trusts the file name.
-func (v Version) findWAL(ctx context.Context, isDatabase bool) (snapshot.Entry, error) {
+func (v Version) findWAL(ctx context.Context, t *snapshot.Tracker, isDatabase bool) (snapshot.Entry, error) {
 	if v.Entry.Type != "file" {
 		return snapshot.Entry{}, nil
 	}
-	wal, err := v.Repo().Stat(ctx, v.Backup, v.Inside+osfs.WAL)
+	wal, err := t.Stat(ctx, v.Repo().Browser, v.Backup, v.Inside+osfs.WAL)
 	if errors.Is(err, snapshot.ErrNoPath) || v.In.isCacheMiss(err) {
 		return snapshot.Entry{}, nil
 	}

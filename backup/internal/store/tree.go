@@ -13,16 +13,26 @@ import (
 )
 
 // node reads and decodes one node of a stored directory. A node is either a leaf, which holds entries, or a branch,
-// which lists the leaves of a large directory. The optional callback selects which entries to keep, as in
-// [tree.Select].
-func (s *Store) node(
-	ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool,
-) ([]tree.Entry, []tree.Branch, error) {
+// which lists the leaves of a large directory.
+func (s *Store) node(ctx context.Context, id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
 	data, err := s.NodeData(ctx, id)
 	if err != nil {
 		return nil, nil, err
 	}
-	return Decode(id, data, keep)
+	return Decode(id, data, nil)
+}
+
+// SelectNode reads one node of a directory, and decodes it with [tree.Selector.Select].
+func (s *Store) SelectNode(ctx context.Context, id chunk.ID, with *tree.Selector) ([]*tree.Entry, []tree.Branch, error) {
+	data, err := s.NodeData(ctx, id)
+	if err != nil {
+		return nil, nil, err
+	}
+	entries, leaves, err := with.Select(data)
+	if err != nil {
+		return nil, nil, undecodable("directory "+id.String(), err)
+	}
+	return entries, leaves, nil
 }
 
 // NodeData returns a metadata chunk, which is either an encoded directory node or a list of a large file's chunk IDs.
@@ -62,28 +72,22 @@ func Decode(id chunk.ID, node []byte, keep func(*tree.Entry) bool) ([]tree.Entry
 
 // Dir reads a whole directory.
 func (s *Store) Dir(ctx context.Context, id chunk.ID) ([]tree.Entry, error) {
-	return s.Select(ctx, id, nil)
-}
-
-// Select returns the entries of a directory for which the filter keep returns true. It is faster than [Store.Dir] if
-// few entries match.
-func (s *Store) Select(ctx context.Context, id chunk.ID, keep func(*tree.Entry) bool) ([]tree.Entry, error) {
 	return ReadDir(id, func(id chunk.ID) ([]tree.Entry, []tree.Branch, error) {
-		entries, branch, err := s.node(ctx, id, keep)
+		entries, branch, err := s.node(ctx, id)
 		s.Prefetch(ctx, Leaves(branch))
 		return entries, branch, err
 	})
 }
 
 // ReadDir reads a whole directory, calling node to load each of its nodes.
-func ReadDir(id chunk.ID, node func(chunk.ID) ([]tree.Entry, []tree.Branch, error)) ([]tree.Entry, error) {
+func ReadDir[E tree.Entry | *tree.Entry](id chunk.ID, node func(chunk.ID) ([]E, []tree.Branch, error)) ([]E, error) {
 	entries, leaves, err := node(id)
 	if len(leaves) == 0 {
 		return entries, err
 	}
 
 	// Appending leaf by leaf would copy a huge directory many times, and leave spare capacity.
-	parts := make([][]tree.Entry, 0, len(leaves))
+	parts := make([][]E, 0, len(leaves))
 	for _, l := range leaves {
 		more, deeper, err := node(l.ID)
 		if err != nil {
@@ -118,18 +122,13 @@ func ChunkIDs(e *tree.Entry, fetch func(chunk.ID) ([]byte, error)) ([]chunk.ID, 
 // Child returns the named entry of a directory, or ErrNotExist. If the directory is large and split into several leaf
 // nodes, Child reads only the leaf that can contain the name.
 func (s *Store) Child(ctx context.Context, dir chunk.ID, name string) (tree.Entry, error) {
-	entries, leaves, err := s.node(ctx, dir, nil)
+	entries, leaves, err := s.node(ctx, dir)
 	if err != nil {
 		return tree.Entry{}, err
 	}
 
-	// A large directory is a branch. The name can only be in the last leaf that does not begin after it.
 	if leaves != nil {
-		n := 0
-		for n+1 < len(leaves) && leaves[n+1].First <= name {
-			n++
-		}
-		entries, _, err = s.node(ctx, leaves[n].ID, nil)
+		entries, _, err = s.node(ctx, LeafFor(leaves, name))
 		if err != nil {
 			return tree.Entry{}, err
 		}
@@ -141,6 +140,15 @@ func (s *Store) Child(ctx context.Context, dir chunk.ID, name string) (tree.Entr
 		}
 	}
 	return tree.Entry{}, report.ErrNotExist
+}
+
+// LeafFor returns the only leaf of a large directory that can contain name: the last one that does not begin after it.
+func LeafFor(leaves []tree.Branch, name string) chunk.ID {
+	n := 0
+	for n+1 < len(leaves) && leaves[n+1].First <= name {
+		n++
+	}
+	return leaves[n].ID
 }
 
 // Span is a part of a file: a chunk of data, or a hole.
