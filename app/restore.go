@@ -42,7 +42,8 @@ type RestoreRequest struct {
 	Options history.RestoreOptions
 }
 
-// Restore restores the requested paths as a single undoable operation; see [App.RestoreItems].
+// Restore restores the requested paths as a single undoable operation, and reports the result for each. If a path
+// fails, the others are still restored unless a target has become unreachable, and the result then accompanies the error.
 func (a *App) Restore(ctx context.Context, m *machine.Machine, q RestoreRequest) (*RestoreResult, error) {
 	defer a.trackUndo(m)()
 	h, paths, err := a.ListPaths(ctx, m, q)
@@ -63,18 +64,6 @@ type RestoreItem struct {
 	At   time.Time // see [history.RestoreOptions.At]
 
 	Missing bool // like [history.RestoreOptions.Missing], but only for this item
-}
-
-// RestoreItems restores the items from h as a single undoable operation, and reports the result for each. The Path, At,
-// Command, More and Progress of o are ignored.
-//
-// If an item fails, the others are still restored unless a target has become unreachable, and the result then
-// accompanies the error.
-func (a *App) RestoreItems(
-	ctx context.Context, h *history.History, items []RestoreItem, o history.RestoreOptions,
-) (*RestoreResult, error) {
-	defer a.trackUndo(h.Machine)()
-	return a.restoreItems(ctx, h, items, o)
 }
 
 // trackUndo returns a function to call after a restore, so that a later undo cannot mistake an earlier restore for it.
@@ -366,8 +355,8 @@ func (a *App) reportRewound(r history.Restored) {
 		a.detail("%s", note.Text)
 		a.detail("%s", note.Hint)
 	}
-	if r.ClosedAlert {
-		a.next(advice.Do("The malware may have copied your backup key, so replace it", action.ReplaceKey))
+	if next := nextAfter(r); next != nil {
+		a.next(next)
 	}
 }
 

@@ -72,7 +72,9 @@ func BenchmarkPages(b *testing.B) {
 		{"10000-photos", "/files?path=~/Pictures/Camera"},
 		{"10000-photos-past", "/files?path=~/Pictures/Camera" + past},
 		{"versions", "/files/file?path=~/Documents/diary.txt"},
+		{"photo", "/files/file?path=~/Pictures/Camera/IMG_00042.jpg"},
 		{"search", "/files?find=IMG_0042"},
+		{"search-20000-matches", "/files?find=jpg"},
 	} {
 		b.Run(p.name+"/first", func(b *testing.B) {
 			measure(b, func() {

@@ -26,6 +26,8 @@ const (
 	// These limit the search for a folder's deleted files.
 	quickSearch    = 2 * time.Second
 	thoroughSearch = 30 * time.Second
+
+	nameSearch = 10 * time.Second // then a search by name settles for the newest backup
 )
 
 // item is an entry of a folder.
@@ -38,8 +40,6 @@ type item struct {
 	// See [history.FolderEntry].
 	Absent, LeftOut, Edited bool
 	Deleted                 time.Time
-
-	backup *snapshot.Snapshot
 }
 
 // Kind returns "folder", "photo", "raw" for a RAW photo, "film" or "file". It is also the name of the item's icon.
@@ -177,7 +177,7 @@ func (p backupPath) itemsOf(f history.Folder) []*item {
 		i := &items[n]
 		*i = item{
 			backupPath: backupPath{p.Machine, path.Join(p.Path, e.Name), p.At},
-			Entry:      e.Entry, Saved: e.Backup.Time, Offline: f.In.Away, backup: e.Backup,
+			Entry:      e.Entry, Saved: e.Backup.Time, Offline: f.In.Away,
 			Absent: e.Absent, LeftOut: e.LeftOut, Edited: e.Edited, Deleted: e.Deleted,
 		}
 		if e.Backup != f.Backup { // without a time, a link finds the last version
@@ -208,9 +208,10 @@ type filesView struct {
 	Visit    bool  // the page has no settings
 	Unread   error // why search results or deleted files may be missing
 
-	Word      string
-	Found     []history.Found
-	MoreFound int // matches that are not listed
+	Word       string
+	Found      []history.Found
+	MoreFound  int  // matches that are not listed
+	OnlyNewest bool // searching the older backups took too long
 
 	Folders, Files, Tiles, Hidden []*item // of this page
 	First, Last, Total            int     // its range among all items, counting from 1
@@ -227,6 +228,14 @@ type filesView struct {
 	Recent      []mark      // deletions anywhere below the first folder
 	Undoable    *restoreRun // the last rewind, if it can be undone
 	Dock        *dock
+}
+
+// files serves [Web.browse]. A search has no time limit, because its first one may have to download every directory.
+func (w *Web) files(rw http.ResponseWriter, r *http.Request) error {
+	if trimmedField(r, "find") != "" {
+		return w.showSlow(w.browse)(rw, r)
+	}
+	return w.show(w.browse)(rw, r)
 }
 
 // browse shows search results, the contents of a folder or the versions of a file, depending on the request.
@@ -258,7 +267,7 @@ func (w *Web) browse(r *http.Request) (page, error) {
 	}
 	b.navigation = all.navigate(ctx, b.backupPath)
 	if b.Word != "" {
-		return view, b.search(ctx, h)
+		return view, w.search(r, h, b)
 	}
 
 	if b.IsTop {
@@ -278,8 +287,21 @@ func (w *Web) browse(r *http.Request) (page, error) {
 
 var errNoFolder = errors.New("the path is not a folder")
 
-func (b *filesView) search(ctx context.Context, h *history.History) (err error) {
+// search fills the view with the search results. Unless the form has the field "thorough", it gives up on the older
+// backups after a while.
+func (w *Web) search(r *http.Request, h *history.History, b *filesView) (err error) {
+	ctx := r.Context()
+	if !r.Form.Has("thorough") {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, w.searchTimeout)
+		defer cancel()
+	}
+
 	b.Found, err = h.Search(ctx, b.Word, time.Time{})
+	if err != nil && ctx.Err() != nil {
+		b.OnlyNewest = true
+		b.Found, err = h.SearchNewest(r.Context(), b.Word)
+	}
 	b.MoreFound = max(0, len(b.Found)-maxFound)
 	b.Found = b.Found[:len(b.Found)-b.MoreFound]
 	if len(b.Found) == 0 {
@@ -338,7 +360,7 @@ func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) erro
 	b.MoreDeleted = f.MoreDeleted
 	b.Unfinished = f.Unfinished
 	b.Unread = f.Unread
-	b.Deletion = deletionOf(items)
+	b.Deletion = b.deletionIn(f)
 
 	m := w.config.Machine()
 	source := w.sourceOf(b.backupPath)
@@ -352,7 +374,7 @@ func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) erro
 		b.Undoable = run
 	}
 
-	b.Dock = &dock{Time: f.Time, Earlier: f.Earlier, Later: f.Later, Past: f.Past}
+	b.Dock = &dock{Source: b.To(history.Top(f.Backup)), Time: f.Time, Earlier: f.Earlier, Later: f.Later, Past: f.Past}
 	if source != "" && !b.NotThen {
 		b.Dock.TakeBack = previewLink(b.Path, f.Backup.ID, modeExact)
 	}
@@ -368,10 +390,10 @@ func (w *Web) listFolder(r *http.Request, h *history.History, b *filesView) erro
 	}
 	deletions := b.Deletion.marks(b.backupPath)
 	if b.IsTop && !b.NotThen {
-		deletions = recentDeletions(b.backupPath, points)
+		deletions = recentDeletions(b.backupPath, points, func(p history.Point) int { return p.Visible.Deleted })
 	}
 	if b.IsTop && !f.Past && b.Alert == nil {
-		b.Recent = deletions
+		b.Recent = recentDeletions(b.backupPath, points, h.StillDeleted)
 	}
 	b.Dock.addTimeline(b.backupPath, points, incidents, deletions)
 	return nil
@@ -390,6 +412,9 @@ func (b *filesView) Latest() backupPath { return b.Then(time.Time{}) }
 
 // Thorough returns the URL of this folder with all that was deleted recently.
 func (b *filesView) Thorough() string { return b.Link("/files", "thorough", "1") }
+
+// SearchAll returns the URL of this search without its time limit.
+func (b *filesView) SearchAll() string { return b.Link("/files", "find", b.Word, "thorough", "1") }
 
 // ShowItem returns the URL of the page of this folder that lists i.
 func (b *filesView) ShowItem(i *item) string { return i.Then(b.At).Show() }
@@ -417,39 +442,30 @@ func (b *filesView) showPage(items []*item, show string) {
 
 // deletion is the deleted items of a folder that "Put back all" restores.
 type deletion struct {
-	Items  []*item
-	Latest *item // was deleted last
-	Count  int   // of the items that were deleted together with Latest
+	*history.FolderDeletion
+	Items []*item
+	Last  *item // is Latest
 }
 
-// deletionOf returns the deleted ones among items, or nil. It passes over hidden items, and those that were saved during
-// a ransomware alert, since they may be what the attack has left.
-func deletionOf(items []*item) *deletion {
-	var d deletion
-	for _, i := range items {
-		if i.Absent && !i.LeftOut && !i.hidden() && i.backup.Alert == nil {
-			d.Items = append(d.Items, i)
-		}
-	}
-	if len(d.Items) == 0 {
+// deletionIn returns the deleted items of f, which is the folder p, except the hidden ones. It returns nil if there are none.
+func (p backupPath) deletionIn(f history.Folder) *deletion {
+	d := f.Deletion(func(e history.FolderEntry) bool {
+		return !item{backupPath: backupPath{Path: path.Join(p.Path, e.Name)}, Entry: e.Entry}.hidden()
+	})
+	if d == nil {
 		return nil
 	}
 
-	// No backup has seen the newest deletions yet, so they have no time.
-	now := time.Now()
-	d.Latest = slices.MaxFunc(d.Items, func(a, b *item) int { return cmp.Or(a.Deleted, now).Compare(cmp.Or(b.Deleted, now)) })
-	for _, i := range d.Items {
-		if i.Deleted.Equal(d.Latest.Deleted) {
-			d.Count++
-		}
-	}
-	return &d
+	f.Entries = d.Entries
+	items := p.itemsOf(f)
+	last := slices.IndexFunc(items, func(i *item) bool { return i.Entry.Name == d.Latest.Name })
+	return &deletion{FolderDeletion: d, Items: items, Last: items[last]}
 }
 
 // Text says what was deleted, as in "4 photos were deleted".
 func (d *deletion) Text() string {
 	if len(d.Items) == 1 {
-		return "“" + d.Latest.Name() + "” was deleted"
+		return "“" + d.Last.Name() + "” was deleted"
 	}
 	return human.Count(len(d.Items), nounFor(d.Items)) + " were deleted"
 }
@@ -459,17 +475,7 @@ func (d *deletion) Review() string {
 	if len(d.Items) <= maxPutBack {
 		return ""
 	}
-
-	// A large deletion matters more than a later one of a single file.
-	counts := make(map[*snapshot.Snapshot]int)
-	most := d.Latest.backup
-	for _, i := range d.Items {
-		counts[i.backup]++
-		if counts[i.backup] > counts[most] {
-			most = i.backup
-		}
-	}
-	return previewLink(d.Latest.Up().Path, most.ID, modeMissing)
+	return previewLink(d.Last.Up().Path, d.Fullest.ID, modeMissing)
 }
 
 // marks returns the latest deletion for the timeline of its folder, if it has a time. d may be nil.
@@ -478,5 +484,5 @@ func (d *deletion) marks(folder backupPath) []mark {
 		return nil
 	}
 	before := folder.Then(d.Latest.Deleted.Add(-time.Nanosecond))
-	return []mark{{Kind: "deleted", Files: d.Count, Time: d.Latest.Deleted, Link: before.Link("/files")}}
+	return []mark{{Kind: "deleted", Files: d.Together, Time: d.Latest.Deleted, Link: before.Link("/files")}}
 }

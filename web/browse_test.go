@@ -166,9 +166,13 @@ func TestPutBackAll(t *testing.T) {
 	undo := u.undoForm()
 	u.opens("/files?path=~/Letters")
 	u.sees("!ghost", "!primary")
+	u.opens("/files")
+	u.sees("!Recently deleted")
 	u.posts("/files/undo", undo, http.StatusSeeOther)
 	u.opens("/files?path=~/Letters")
 	u.sees("3 items were deleted")
+	u.opens("/files")
+	u.sees("Recently deleted")
 	if log := s.state(); !strings.Contains(log, "3 items are back") || !strings.Contains(log, "Undone") {
 		t.Errorf("the activity has %s", log)
 	}
@@ -248,6 +252,38 @@ func TestClickBudgets(t *testing.T) {
 	testfiles.Same(t, u.contents(), want)
 }
 
+// The result names a version by the same time as the file's page does.
+func TestResultNamesVersion(t *testing.T) {
+	s := emptySite(t)
+	u := &rewindUser{site: s, client: s.client(t)}
+	modified := time.Date(2020, time.May, 15, 12, 0, 0, 0, time.Local)
+	s.write("letter.txt", "Dear Anna")
+	testfiles.Must(t, os.Chtimes(s.home("letter.txt"), modified, modified))
+	s.backUp(time.Now().Add(-time.Hour))
+	s.write("letter.txt", "spoiled")
+
+	u.opens("/files/file?path=~/letter.txt")
+	when := u.find(`<h2>Modified ([^<]*2020[^<]*)`)
+	u.restores(u.find(`action="/\w+([^"]+)"><button class="button primary"`), nil)
+	u.sees("letter.txt is back, as of " + when)
+}
+
+func TestSlowSearchShowsNewestBackup(t *testing.T) {
+	s := emptySite(t)
+	u := &rewindUser{site: s, client: s.client(t)}
+	s.write("kept letter.txt", "kept")
+	s.write("lost letter.txt", "lost")
+	s.backUp(time.Now().Add(-2 * time.Hour))
+	testfiles.Must(t, os.Remove(s.home("lost letter.txt")))
+	s.backUp(time.Now().Add(-time.Hour))
+
+	s.searchTimeout = 0
+	u.opens("/files?find=letter")
+	u.sees("Only your latest backup", "kept letter.txt", "!lost letter.txt", "!1 version")
+	u.follows("Search all backups")
+	u.sees("!Only your latest backup", "kept letter.txt", "lost letter.txt", "1 version")
+}
+
 func TestFolderInThePast(t *testing.T) {
 	s := emptySite(t)
 	u := &rewindUser{site: s, client: s.client(t)}
@@ -302,6 +338,14 @@ func TestLargeFolder(t *testing.T) {
 	u.opens(u.find(`data-key="Escape" href="/\w+([^"#]+)`))
 	u.sees("401–410 of 410")
 
+	// The search decodes only the differences between the versions of so large a folder.
+	u.opens("/files?find=040")
+	u.sees("11 results", "0040.txt", "0409.txt")
+	if deleted := strings.Count(u.page, `class="ghost"`); deleted != 2 {
+		t.Errorf("the search finds %d deleted files, want 0040 and 0400", deleted)
+	}
+
+	u.opens("/files?path=~/Scans")
 	u.follows("<svg.*Put back…")
 	u.suggests("Put back 201 files")
 	u.rewinds(u.form("missing"))

@@ -129,7 +129,7 @@ func TestBrowserWork(t *testing.T) {
 	b.press(`a[href*="cake.md"]`)
 	b.wait(`document.querySelector(".versions li:nth-child(2) [aria-current]")`) // the newest one is on this machine
 	b.enter("Put back this version")
-	b.wait(`document.querySelector("h1").innerText.startsWith("cake.md is back, as of yesterday")`)
+	b.wait(`document.querySelector("h1").innerText.startsWith("cake.md is back, as of")`)
 	b.enter("Undo")
 	b.reads("Undone")
 	if got, err := os.ReadFile(s.home("Recipes/cake.md")); string(got) != cake {

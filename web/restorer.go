@@ -31,6 +31,8 @@ type restoreRun struct {
 	Time  time.Time  // of the snapshot; zero if the items come from several
 	Items int
 
+	Modified time.Time // of the only item if that is a file, since its page lists the versions by this time
+
 	Noun   string // for the items, or in modeMissing for the files that were put back
 	Photos []item // a few of those
 
@@ -42,12 +44,9 @@ type restoreRun struct {
 	Begun    int             // items
 	Progress report.Progress // of the item that was begun last
 
-	Result   history.Restored // the sum of all items
-	Failed   int              // files and items that were not restored
-	Spared   int              // files that differ from the backup, and that a restore of missing files has left alone
-	Warnings []ask.Message    // other than those in Result.Gaps and Result.Notes
-	Failure  *pageError       // why it did not start or finish
-	undoID   string           // from [history.LastRestore]; "" if the run has changed nothing
+	app.RestoreSummary
+	Warnings []ask.Message // other than those in Total.Gaps and Total.Notes
+	Failure  *pageError    // why it did not start or finish
 
 	Undone bool
 	Stayed []report.Gap // files that the undo did not change back
@@ -56,18 +55,23 @@ type restoreRun struct {
 // undoable reports whether run can still be undone, which requires that it changed files and is the machine's most
 // recent restore. run may be nil.
 func (run *restoreRun) undoable(m *machine.Machine) bool {
-	return run != nil && run.undoID != "" && run.undoID == history.LastRestore(m)
+	return run != nil && run.UndoID != "" && run.UndoID == history.LastRestore(m)
 }
 
 // Summary describes the run in one sentence without a full stop.
 func (run *restoreRun) Summary() string {
 	name := run.Path.Name()
-	when := human.When(run.Time, time.Now())
+	when := human.When(cmp.Or(run.Modified, run.Time), time.Now())
+	subject, then := name+" is", "as it was "+when
+	if run.Path.Path == "~" {
+		name = "your files"
+		subject, then = "Your files are", "as they were "+when
+	}
 	switch {
 	case run.Running && run.Mode == modeExact:
 		return fmt.Sprintf("Taking %s back to %s", name, when)
 	case run.Running && run.Mode == modeMissing:
-		return "Putting back the deleted files of " + name
+		return "Putting back the deleted files"
 	case run.Running && run.Items > 1:
 		return "Putting back " + human.Count(run.Items, run.Noun)
 	case run.Running:
@@ -77,7 +81,7 @@ func (run *restoreRun) Summary() string {
 		return "Undone, except for " + human.Count(len(run.Stayed), "file")
 	case run.Undone:
 		return "Undone: your files are as they were before"
-	case run.Failure != nil && run.undoID == "" && run.Result.NoUndo == "":
+	case run.Failure != nil && run.UndoID == "" && run.Total.NoUndo == "":
 		return "Nothing was changed"
 	case run.Failure != nil:
 		return "Stopped before all files were back"
@@ -85,22 +89,25 @@ func (run *restoreRun) Summary() string {
 		return human.Count(run.Failed, "file") + " could not be restored"
 
 	case run.Mode == "":
-		return run.pickedSummary(name, when)
-	case run.Mode == modeExact && len(run.Result.Gaps) > 0:
-		return fmt.Sprintf("%s is as it was %s, but check the warnings below", name, when)
+		return run.pickedSummary(run.Path.Name(), when)
+	case run.Mode == modeExact && len(run.Total.Gaps) > 0:
+		return subject + " " + then + ", but check the warnings below"
 	case run.Mode == modeExact:
-		return fmt.Sprintf("%s is back as it was %s", name, when)
+		return subject + " back " + then
 	}
 
-	written, verb := run.Result.Before.Missing.Count, "are"
+	written, verb := run.Total.Before.Missing.Count, "are"
 	if written == 0 {
 		return "No file was put back"
 	}
 	if written == 1 {
 		verb = "is"
 	}
-	text := fmt.Sprintf("%s %s back in %s", human.Count(written, "deleted "+run.Noun), verb, name)
-	if len(run.Result.Gaps) > 0 {
+	text := fmt.Sprintf("%s %s back", human.Count(written, "deleted "+run.Noun), verb)
+	if run.Path.Path != "~" {
+		text += " in " + name
+	}
+	if len(run.Total.Gaps) > 0 {
 		text += ", but check the warnings below"
 	}
 	return text
@@ -109,9 +116,9 @@ func (run *restoreRun) Summary() string {
 // pickedSummary sums up a finished restore of picked items, the first of which has the given name and time.
 func (run *restoreRun) pickedSummary(name, when string) string {
 	many := human.Count(run.Items, run.Noun)
-	incomplete := len(run.Result.Gaps) > 0
+	incomplete := len(run.Total.Gaps) > 0
 	switch {
-	case run.Result.Before != nil && incomplete && !changed(run.Result): // the deleted items exist again
+	case run.Total.Before != nil && incomplete && !run.Changed: // the deleted items exist again
 		return "No file was put back"
 	case run.Items > 1 && incomplete:
 		return fmt.Sprintf("Some of the %s may be missing or old", many)
@@ -121,13 +128,13 @@ func (run *restoreRun) pickedSummary(name, when string) string {
 		return many + " are back"
 	case run.Items > 1:
 		return many + " are back, as of " + when
-	case run.Result.Time.IsZero(): // a system folder of another machine
+	case run.Total.Time.IsZero(): // a system folder of another machine
 		return name + " is not restored"
 	case incomplete:
 		return fmt.Sprintf("%s is as it was %s, but files may be missing or old", name, when)
 	case run.Spared > 0:
 		return "The deleted files are back in " + name
-	case run.Result.Unchanged():
+	case run.Total.Unchanged():
 		return fmt.Sprintf("%s is already as it was %s", name, when)
 	case run.To != "":
 		return fmt.Sprintf("%s is in %s, as of %s", name, home(run.To), when)
@@ -142,7 +149,7 @@ func (run *restoreRun) State() string {
 		return "busy"
 	case run.Undone && len(run.Stayed) == 0:
 		return "ok"
-	case run.Undone || run.Failure != nil || len(run.Result.Gaps) > 0:
+	case run.Undone || run.Failure != nil || len(run.Total.Gaps) > 0:
 		return "problem"
 	}
 	return "ok"
@@ -252,6 +259,9 @@ func (w *Web) putBack(r *http.Request) error {
 		}
 	}
 	run.Noun = nounFor(picked)
+	if len(all) == 1 && all[0].Entry.Type == "file" {
+		run.Modified = all[0].Entry.ModTime
+	}
 	return w.restore(run, all[0].history, items, o)
 }
 
@@ -312,9 +322,6 @@ func (w *Web) restore(run restoreRun, h *history.History, items []app.RestoreIte
 }
 
 func (w *Web) runRestore(ctx context.Context, h *history.History, items []app.RestoreItem, o history.RestoreOptions) {
-	m := h.Machine
-	earlier := history.LastRestore(m)
-
 	a, t := w.newApp()
 	a.NewMeter = func(string) app.Meter {
 		w.restorer.update(func(run *restoreRun) {
@@ -323,37 +330,19 @@ func (w *Web) runRestore(ctx context.Context, h *history.History, items []app.Re
 		})
 		return restoreMeter{w.restorer}
 	}
-	all, err := a.RestoreItems(ctx, h, items, o)
-	err = failure(err)
+	summary, err := a.RestoreItems(ctx, h, items, o)
+	result := summary.Total
 
 	final := *w.restorer.last()
-	var result history.Restored
-	if all != nil {
-		result = sumOf(all.Restored)
-		final.Failed = len(result.Failed) + len(items) - len(all.Restored)
-	}
-	if all != nil && len(items) > 1 {
-		// The other items were still restored, so each failure is only one of the gaps.
-		result.Gaps, err = all.Gaps, nil
-	}
-
-	// If this run has changed nothing, a new record is that of another restore. A run that continues an interrupted one
-	// adds to its record, so the ID stays the same.
-	if latest := history.LastRestore(m); changed(result) && (latest != earlier || result.NoUndo == "") {
-		final.undoID = latest
-	}
+	final.RestoreSummary = summary
 	if len(items) == 1 && !result.Time.IsZero() {
 		final.Time = result.Time
-	}
-	if result.Before != nil && !o.Exact {
-		final.Spared = result.Before.Differing.Count
 	}
 	if result.Before != nil && o.Missing {
 		final.Photos, final.Noun = illustrate(ctx, h, result.Before.Missing)
 	}
 
 	final.Running = false
-	final.Result = result
 	final.Warnings = t.warnings(slices.Concat(result.Gaps, result.Notes)...)
 	if blocked, ok := errors.AsType[*history.BlockedError](err); ok {
 		final.Failure = explainBlocked(blocked)
@@ -364,40 +353,6 @@ func (w *Web) runRestore(ctx context.Context, h *history.History, items []app.Re
 	// The activity has the result by the time that the page shows it.
 	w.config.Note(daemon.Event{Kind: daemon.Restored, Result: final.Summary()})
 	w.restorer.update(func(run *restoreRun) { *run = final })
-}
-
-// changed reports whether a restore has written or moved anything.
-func changed(r history.Restored) bool {
-	// An empty folder counts only among the missing entries.
-	return r.Files > r.Same || r.KeptIn != "" || r.Later.Files > 0 || (r.Before != nil && r.Before.Missing.Count > 0)
-}
-
-// sumOf combines what the result page shows of several restores, of which there must be at least one.
-func sumOf(all []history.Restored) history.Restored {
-	sum := all[0]
-	for _, r := range all[1:] {
-		sum.Files += r.Files
-		sum.Same += r.Same
-		sum.KeptIn = cmp.Or(sum.KeptIn, r.KeptIn)
-		sum.NoUndo = cmp.Or(sum.NoUndo, r.NoUndo)
-		sum.Failed = append(sum.Failed, r.Failed...)
-		sum.Notes = append(sum.Notes, r.Notes...)
-		sum.Later.Files += r.Later.Files
-		sum.Later.Folders = slices.Compact(slices.Concat(sum.Later.Folders, r.Later.Folders))
-		if r.Before != nil {
-			both := *cmp.Or(sum.Before, new(history.Preview))
-			both.Missing.Count += r.Before.Missing.Count
-			both.Differing.Count += r.Before.Differing.Count
-			sum.Before = &both
-		}
-		for _, owner := range r.NewOwners {
-			if !slices.Contains(sum.NewOwners, owner) {
-				sum.NewOwners = append(sum.NewOwners, owner)
-			}
-		}
-	}
-	sum.Notes = report.Distinct(sum.Notes)
-	return sum
 }
 
 // restoreMeter passes the progress of a restore on to its page.
@@ -449,7 +404,7 @@ func (v resultView) Done() float64 {
 }
 
 // Written returns the number of files that the run has written.
-func (v resultView) Written() int { return int(v.Result.Files - v.Result.Same) }
+func (v resultView) Written() int { return int(v.Total.Files - v.Total.Same) }
 
 // Return returns the URL of the place where the user has come from.
 func (v resultView) Return() string {

@@ -172,7 +172,7 @@ func TestRewindViews(t *testing.T) {
 	b.reads("the first sign of the attack")
 	check("rewind-attack")
 	b.clickOn("Take everything back")
-	b.reads("is back as it was")
+	b.reads("are back as they were")
 	check("rewind-done")
 
 	s.restorer.update(func(run *restoreRun) { run.Running = true })

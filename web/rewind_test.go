@@ -216,7 +216,7 @@ func TestRewindAfterAttack(t *testing.T) {
 	testfiles.Same(t, u.files(), attacked)
 
 	u.rewinds(u.form("exact"))
-	u.sees("Home is back as it was", `data-state="ok"`, "61 files restored", "Replaced/")
+	u.sees("Your files are back as they were", `data-state="ok"`, "61 files restored", "Replaced/")
 	testfiles.Same(t, u.files("/Replaced"), good)
 	undo := u.undoForm()
 
@@ -230,6 +230,35 @@ func TestRewindAfterAttack(t *testing.T) {
 	u.sees("Undone", `!name="run"`)
 	testfiles.Same(t, u.files(), attacked)
 	u.posts("/files/undo", undo, http.StatusConflict)
+}
+
+// Following the suggestions from the alert takes four clicks, including Eject and Done.
+func TestRansomwareClicks(t *testing.T) {
+	u := newRewindUser(t)
+	good := u.contents()
+	u.isAttacked()
+
+	u.set("ok")
+	u.opens("/")
+	u.suggests("Eject Backup")
+	u.posts("/eject", url.Values{"target": {u.find(`primary" name="target" value="([^"]+)"`)}}, http.StatusSeeOther)
+
+	u.set("waiting")
+	u.opens("/")
+	u.suggests("The computer has been cleaned")
+	resp, _ := u.post(t, u.client, "/cleaned", url.Values{"source": {u.find(`primary" name="source" value="([^"]+)"`)}})
+	u.set("ok")
+	u.opens(strings.TrimPrefix(resp.Header.Get("Location"), u.access.root))
+
+	u.suggests("Take everything back")
+	u.rewinds(u.form("exact"))
+	u.sees("The malware may have copied your backup key", "key replace")
+
+	u.suggests(">Done<")
+	u.follows("Done")
+	u.sees("Everything is backed up")
+	testfiles.Must(t, os.RemoveAll(u.home("Replaced")))
+	testfiles.Same(t, u.contents(), good)
 }
 
 // The disk cannot hold both the encrypted files and the restored ones.
@@ -255,7 +284,7 @@ func TestRewindMakesRoom(t *testing.T) {
 		u.opens(previewLink("~", h.Present(time.Time{})[0].ID, modeExact))
 		u.sees("it has only", `!value="exact"`)
 		u.rewinds(u.form(mode))
-		u.sees("Home is back as it was", "To make room", "!Nothing was deleted", `!name="run"`)
+		u.sees("Your files are back as they were", "To make room", "!Nothing was deleted", `!name="run"`)
 		testfiles.Same(t, testfiles.Describe(t, disk, "/Replaced"), good)
 	}
 }
@@ -269,6 +298,10 @@ func TestRewindAfterDeletion(t *testing.T) {
 
 	u.opens("/")
 	u.sees("Everything is backed up", "60 files deleted")
+	u.opens("/files?path=~/Documents")
+	u.sees("!60 files were deleted", "Changes in all folders")
+	u.opens("/files?path=~/Photos")
+	u.sees("Before 60 files were deleted")
 	deletion := u.Machine().Deletions()[0]
 	u.opens(rewindLink(deletion.Path, deletion.Before.ID))
 	u.sees("deleted from “Rome”", "before the deletion")
@@ -343,7 +376,7 @@ func TestRewindWaitsForPrograms(t *testing.T) {
 	u.follows("Check again")
 	u.sees("<b>sleep</b> is using", `!value="exact"`)
 	u.rewinds(u.form("force"))
-	u.sees("Home is back as it was", "sleep still uses HOW TO DECRYPT.txt. Close it now")
+	u.sees("Your files are back as they were", "sleep still uses HOW TO DECRYPT.txt. Close it now")
 }
 
 // A page may stay open until its backup has expired. The rewind must then fail, and not take an earlier backup.

@@ -116,7 +116,7 @@ func emptySite(t *testing.T) *site {
 		API: s.standIn, Port: l.Addr().(*net.TCPAddr).Port, Stop: ctx.Done(), Log: zap.NewNop(),
 		Flows: offers, User: ordinaryUser,
 	})
-	s.timelines.patience, s.folderTimeout = time.Hour, time.Hour
+	s.timelines.patience, s.folderTimeout, s.searchTimeout = time.Hour, time.Hour, time.Hour
 	s.url = s.origin + s.access.root
 	server := &http.Server{Handler: s.Web}
 	go server.Serve(l)

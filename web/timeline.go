@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"coffer/backup/change"
+	"coffer/backup/choose"
 	"coffer/backup/report"
 	"coffer/internal/calendar"
 	"coffer/internal/human"
@@ -112,6 +113,8 @@ type dock struct {
 	Past           bool
 	TakeBack       string // the URL of the preview; "" if the folder cannot be taken back
 
+	Source backupPath // the chart and the list of backups count the changes in all of it
+
 	Pending bool // the timeline is not ready, so the other fields are empty
 	Unknown bool // some backups could not be compared
 	Chart   *chart
@@ -130,14 +133,18 @@ type mark struct {
 }
 
 // recentDeletions returns the latest deletions of visible files in a source, newest first, and only one for each folder.
-func recentDeletions(source backupPath, points []history.Point) (all []mark) {
+// count returns how many files of a deletion to list.
+func recentDeletions(source backupPath, points []history.Point, count func(history.Point) int) (all []mark) {
 	const shown = 5
 	for _, p := range slices.Backward(points) {
 		folder := source.To(path.Join(source.Path, p.Visible.Folder)).Then(time.Time{})
 		listed := slices.ContainsFunc(all, func(m mark) bool { return m.Folder == folder })
-		if p.Visible.Deleted > 0 && !listed && len(all) < shown {
+		if listed || len(all) == shown {
+			continue
+		}
+		if files := count(p); files > 0 {
 			before := folder.Then(p.Before.Time).Link("/files")
-			all = append(all, mark{Kind: "deleted", Files: p.Visible.Deleted, Time: p.Snapshot.Time, Link: before, Folder: folder})
+			all = append(all, mark{Kind: "deleted", Files: files, Time: p.Snapshot.Time, Link: before, Folder: folder})
 		}
 	}
 	return all
@@ -173,7 +180,12 @@ func (d *dock) addTimeline(folder backupPath, points []history.Point, incidents 
 			m.Kind = "encrypted"
 			m.Link = folder.Then(i.Before.Time).Link("/files")
 		}
-		d.Marks = append(d.Marks, m)
+
+		// A deletion in another branch of the source has nothing to do with this folder.
+		at, here := folder.To(i.Path).absolute(), folder.absolute()
+		if i.Kind == report.Ransomware || choose.Within(at, here) || choose.Within(here, at) {
+			d.Marks = append(d.Marks, m)
+		}
 	}
 	for _, small := range deletions {
 		if !slices.ContainsFunc(d.Marks, func(m mark) bool { return m.Time.Equal(small.Time) }) {

@@ -71,6 +71,7 @@ type Web struct {
 
 	folders       snapshot.FolderCache
 	folderTimeout time.Duration // of the search for deleted files, for which a page waits
+	searchTimeout time.Duration // of the search by name in all backups
 
 	// cleaned is when the user last said that the ransomware has been removed. After a restart, the overview asks again.
 	cleaned atomic.Pointer[time.Time]
@@ -82,7 +83,8 @@ type Web struct {
 // New returns the web UI for c. It does not open a listener.
 func New(c Config) *Web {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &Web{config: c, log: c.Log, access: newAccess(c.Port, c.Log), stopFlows: cancel, folderTimeout: quickSearch}
+	w := &Web{config: c, log: c.Log, access: newAccess(c.Port, c.Log), stopFlows: cancel}
+	w.folderTimeout, w.searchTimeout = quickSearch, nameSearch
 	w.wizard = w.newWizard(ctx)
 	w.inventory = &inventory{ctx: ctx}
 	w.restorer = &restorer{ctx: ctx}
@@ -116,7 +118,7 @@ func (w *Web) routes() http.Handler {
 		"POST /resume":          w.do(w.resume, "/"),
 		"POST /eject":           w.do(w.eject, "/?done=ejected"),
 		"POST /cleaned":         w.confirmCleaned,
-		"GET /files":            w.show(w.browse),
+		"GET /files":            w.files,
 		"GET /files/file":       w.show(w.file),
 		"GET /files/image":      w.image,
 		"GET /files/heic.js":    w.heicScript,

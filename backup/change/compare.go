@@ -361,8 +361,12 @@ func (c *comparison) countGone(d *directory) {
 	for _, f := range d.gone {
 		name := tree.Join(d.path, f.name)
 		leftOut := c.LeftOut != nil && !c.onlySigns && !f.emptied && c.LeftOut(name, f.size)
-		if !d.unread && !leftOut && !c.fresh.skipped(name) {
-			files++
+		if d.unread || leftOut || c.fresh.skipped(name) {
+			continue
+		}
+		files++
+		if !d.managed && d.pool == "" && len(c.summary.Sample) < sampleSize {
+			c.summary.Sample = append(c.summary.Sample, DeletedFile{name, f.size})
 		}
 	}
 

@@ -23,9 +23,21 @@ type Summary struct {
 	// time, so they cause a warning only when half of the whole folder is affected.
 	Visible Counts
 
+	// Sample has the first of the files that Visible counts as deleted.
+	Sample []DeletedFile
+
 	// lostFromPool counts the files that have vanished with a disk of a storage pool, by directory. They do not count as
 	// deleted. Only a backup can tell.
 	lostFromPool map[string]int
+}
+
+// sampleSize limits [Summary.Sample].
+const sampleSize = 200
+
+// DeletedFile is a file that the newer snapshot lacks, or has with zero bytes.
+type DeletedFile struct {
+	Path string // inside the source
+	Size int64  // in the older snapshot
 }
 
 // Counts are numbers of files. Anything that is not a directory counts as a file.

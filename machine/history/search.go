@@ -28,8 +28,17 @@ type Found struct {
 // own files come first, followed by files in snapshots imported from other machines. A nonzero until excludes
 // snapshots made after that time. On error, Search still returns the matches from the snapshots that it could read.
 func (h *History) Search(ctx context.Context, query string, until time.Time) ([]Found, error) {
-	match := namesearch.Words(query)
-	found, failed := h.searchIn(ctx, h.all, match, until)
+	return h.searchAll(ctx, search{match: namesearch.Words(query), until: until})
+}
+
+// SearchNewest is like [History.Search], but reads only the newest snapshot of each source and target. Its results
+// therefore say nothing about versions.
+func (h *History) SearchNewest(ctx context.Context, query string) ([]Found, error) {
+	return h.searchAll(ctx, search{match: namesearch.Words(query), onlyNewest: true})
+}
+
+func (h *History) searchAll(ctx context.Context, x search) ([]Found, error) {
+	found, failed := h.searchIn(ctx, h.all, x)
 
 	imported := make(map[string][]*Listing)
 	for _, in := range h.all {
@@ -38,7 +47,7 @@ func (h *History) Search(ctx context.Context, query string, until time.Time) ([]
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(imported)) {
-		more, err := h.searchIn(ctx, imported[name], match, until)
+		more, err := h.searchIn(ctx, imported[name], x)
 		failed = errors.Join(failed, err)
 		for _, f := range more {
 			f.From = name
@@ -51,26 +60,27 @@ func (h *History) Search(ctx context.Context, query string, until time.Time) ([]
 // Match is like [History.Search], but matches names with the stricter [namesearch.Pattern] and ignores snapshots
 // imported from other machines.
 func (h *History) Match(ctx context.Context, pattern string, until time.Time) ([]Found, error) {
-	return h.searchIn(ctx, h.all, namesearch.Pattern(pattern), until)
+	return h.searchIn(ctx, h.all, search{match: namesearch.Pattern(pattern), until: until})
 }
 
 // MatchOffline is like [History.Match], but searches the locally cached snapshots of unreachable targets.
 func (h *History) MatchOffline(ctx context.Context, pattern string, until time.Time) ([]Found, error) {
-	return h.searchIn(ctx, h.cached, namesearch.Pattern(pattern), until)
+	return h.searchIn(ctx, h.cached, search{match: namesearch.Pattern(pattern), until: until})
 }
 
 // searchIn returns the matching paths in the listings of one machine, the most recently changed first.
-func (h *History) searchIn(
-	ctx context.Context, listings []*Listing, match func(name string) bool, until time.Time,
-) ([]Found, error) {
-	x := search{match: match, hits: make(map[string]*hit)}
+func (h *History) searchIn(ctx context.Context, listings []*Listing, x search) ([]Found, error) {
+	x.hits = make(map[string]*hit)
 	var all []*series
 	for _, in := range listings {
-		all = append(all, in.series(until)...)
+		all = append(all, in.series(x.until)...)
 	}
 
 	var failed error
 	for _, one := range all {
+		if x.onlyNewest {
+			one.backups = one.backups[len(one.backups)-1:]
+		}
 		err := x.read(ctx, one, one.backups)
 
 		// The cache has the directories of the last backup, but not always those of older ones.
@@ -126,8 +136,11 @@ func (l *Listing) series(until time.Time) []*series {
 
 // search is the state of one search.
 type search struct {
-	match func(name string) bool
-	hits  map[string]*hit
+	match      func(name string) bool
+	until      time.Time
+	onlyNewest bool
+
+	hits map[string]*hit
 }
 
 // hit is what a search knows about one path.
@@ -224,6 +237,10 @@ func (h *hit) firstWithout(all []*series) *snapshot.Snapshot {
 	// Each later backup of the same source lacks the path. Find the first one.
 	var first *snapshot.Snapshot
 	for _, one := range all {
+		if one.backups[len(one.backups)-1] == seen {
+			continue
+		}
+
 		// A checkpoint in another repository may not have reached the path.
 		i := slices.IndexFunc(one.backups, func(s *snapshot.Snapshot) bool {
 			return s.Source == seen.Source && snapshot.OldestFirst(s, seen) > 0 && (one == seenIn || !s.Incomplete)
