@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"os/user"
+	"regexp"
 	"runtime"
 	"strings"
 	"time"
@@ -105,7 +106,7 @@ func Stop(ctx context.Context, c *config.User) error {
 		unloadLogin(ctx)
 	case hasSystemd():
 		// A unit that is starting, or waiting to restart, does not answer.
-		err = errors.Join(err, systemctl(ctx, "stop"))
+		err = errors.Join(err, ifInstalled(systemctl(ctx, "stop")))
 	}
 	return err
 }
@@ -116,10 +117,20 @@ func Disable(ctx context.Context) error {
 	case AtLogin:
 		return removeLogin()
 	case hasSystemd():
-		return systemctl(ctx, "disable")
+		return ifInstalled(systemctl(ctx, "disable"))
 	}
 	return nil
 }
+
+// ifInstalled returns an error of systemctl, unless that only says that there is no unit. The user may run a bare binary.
+func ifInstalled(err error) error {
+	if err != nil && noUnit.MatchString(err.Error()) {
+		return nil
+	}
+	return err
+}
+
+var noUnit = regexp.MustCompile(`coffer\.service (does not exist|not loaded)`)
 
 // Command returns the command that a user types to "start" or "restart" the service.
 func Command(verb string) action.Action {
