@@ -23,7 +23,7 @@ import (
 
 const (
 	maxVisits  = 10 // looks at the status before the user gives up
-	maxActions = 5  // commands in a row, each of which the previous one has suggested
+	maxActions = 8  // commands in a row, each of which the previous one has suggested
 )
 
 // followStatus follows the advice of the status until it is good or has none. It returns the last status, and whether the
@@ -109,11 +109,10 @@ func (w *world) followText(text string, command []string, left int) bool {
 			continue
 		}
 
-		output := w.typeSuggested(next)
-		if strings.HasPrefix(strings.TrimSpace(lines[i+1]), "Then ") {
-			output = lines[i+1]
+		w.followText(w.typeSuggested(next), next, left-1)
+		if then := lines[i+1]; strings.HasPrefix(strings.TrimSpace(then), "Then ") {
+			w.followText(then, next, left-1)
 		}
-		w.followText(output, next, left-1)
 		return true
 	}
 	return false
