@@ -334,7 +334,12 @@ func (s Saved) summary() string {
 // gapsOf returns the files that a backup could not read.
 func gapsOf(r *report.Report) (gaps []report.Gap) {
 	for _, f := range r.Failed {
-		gaps = append(gaps, report.Gap{Kind: report.NotRead, Text: config.FolderName(f.Path) + ": " + f.Err, Hint: f.Hint()})
+		name := config.FolderName(f.Path)
+		gap := report.Gap{Kind: report.NotRead, Text: name + ": " + f.Err}
+		if f.Cause == report.CauseNotMounted {
+			gap.Hint = report.MissingDiskHint(name)
+		}
+		gaps = append(gaps, gap)
 	}
 	return gaps
 }

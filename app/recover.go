@@ -470,8 +470,8 @@ func (a *App) putFolderBack(
 	back.gaps = append(back.gaps, r.Gaps...)
 	back.notes = append(back.notes, r.Notes...)
 	back.lacking = back.lacking || len(r.Failed) > 0
-	if len(r.Replaced) > 0 {
-		back.replaced[filepath.Dir(r.KeptIn)] += len(r.Replaced)
+	for folder, n := range r.KeptIn {
+		back.replaced[filepath.Dir(folder)] += n
 	}
 	a.reportLimits(r)
 	if err != nil {

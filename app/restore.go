@@ -117,7 +117,7 @@ func (a *App) restoreItems(
 		} else {
 			failures = append(failures, err)
 		}
-		if wrote := r.Files > r.Same || r.KeptIn != "" || r.NoUndo != ""; err == nil || wrote {
+		if wrote := r.Files > r.Same || len(r.KeptIn) > 0 || r.NoUndo != ""; err == nil || wrote {
 			all = append(all, r)
 		}
 		if ctx.Err() != nil || errors.Is(err, upstream.ErrUnavailable) {
@@ -326,11 +326,12 @@ func (a *App) reportRestored(h *history.History, o history.RestoreOptions, r his
 		a.next(advice.Do("List older versions", action.Find.For(config.FolderName(o.Path)).With(h.Options()...)))
 	}
 	a.reportLimits(r)
-	switch n := len(r.Replaced); {
-	case n == 1:
+	if len(r.Replaced) == 1 {
 		a.detail("The file that was here is now %s", config.FolderName(r.Replaced[0].To))
-	case n > 1:
-		a.detail("%d files that were here are now in %s", n, config.FolderName(r.KeptIn))
+	} else {
+		for _, folder := range r.KeptIn.Folders() {
+			a.detail("%s now in %s", setAside(r.KeptIn[folder]), config.FolderName(folder))
+		}
 	}
 
 	a.reportRewound(r)
@@ -339,6 +340,13 @@ func (a *App) reportRestored(h *history.History, o history.RestoreOptions, r his
 		a.tell(ask.Warning, "It is not backed up on this machine.",
 			advice.Do("To change this", action.AddFolder.For(config.FolderName(o.Path))))
 	}
+}
+
+func setAside(files int) string {
+	if files == 1 {
+		return "1 file that was here is"
+	}
+	return human.Count(files, "file") + " that were here are"
 }
 
 // reportRewound reports what a rewind has done besides restoring its snapshot.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"coffer/backup/report"
@@ -54,7 +55,7 @@ func (a *App) RestoreItems(
 	}
 
 	// An empty folder counts only among the missing entries.
-	s.Changed = r.Files > r.Same || r.KeptIn != "" || r.Later.Files > 0 || (r.Before != nil && r.Before.Missing.Count > 0)
+	s.Changed = r.Files > r.Same || len(r.KeptIn) > 0 || r.Later.Files > 0 || (r.Before != nil && r.Before.Missing.Count > 0)
 
 	// If this restore has changed nothing, a new record is that of another one. A restore that continues an interrupted
 	// one adds to its record, so the ID stays the same.
@@ -75,10 +76,11 @@ func nextAfter(r history.Restored) advice.Hint {
 // sumOf returns [RestoreSummary.Total] for at least one restore.
 func sumOf(all []history.Restored) history.Restored {
 	sum := all[0]
+	sum.KeptIn = maps.Clone(sum.KeptIn)
 	for _, r := range all[1:] {
 		sum.Files += r.Files
 		sum.Same += r.Same
-		sum.KeptIn = cmp.Or(sum.KeptIn, r.KeptIn)
+		sum.KeptIn.Add(r.KeptIn)
 		sum.NoUndo = cmp.Or(sum.NoUndo, r.NoUndo)
 		sum.Failed = append(sum.Failed, r.Failed...)
 		sum.Notes = append(sum.Notes, r.Notes...)

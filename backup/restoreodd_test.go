@@ -65,7 +65,7 @@ func TestRestoreKeepsAnyKind(t *testing.T) {
 	o.left.Store(2) // enough to read the directories, but not all files
 	before := found(t, out)
 	rep, err := f.repo.Restore(t.Context(), s, restore.Options{To: out, Exact: true})
-	if err == nil || rep.KeptIn == "" {
+	if err == nil || len(rep.KeptIn) == 0 {
 		t.Errorf("got %v, and the report does not say where the replaced files are: %+v", err, rep)
 	}
 	after := found(t, out)

@@ -37,6 +37,7 @@ type replacedDir struct {
 type keptDir struct {
 	*osfs.Dir
 	path string // below the destination
+	top  string // the part of path up to Replaced/TIME
 }
 
 // open returns the folder in which to keep the old versions of d's files. It creates the folder under Replaced/TIME on
@@ -65,7 +66,7 @@ func (rd *replacedDir) find(r *restorer, d *outDir) (keptDir, error) {
 		return up, err
 	}
 
-	kept := keptDir{path: up.path + "/" + d.name}
+	kept := keptDir{path: up.path + "/" + d.name, top: up.top}
 	r.undo.add(kept.path, step{Type: tree.Dir})
 	kept.Dir, err = r.ensureDir(up.Dir, d.name, d.Dir, 0)
 	if err != nil {
@@ -104,7 +105,7 @@ func (rd *replacedDir) make(r *restorer) (k keptDir, err error) {
 	if err != nil {
 		return k, err
 	}
-	r.log.KeptIn(tree.Join(r.options.To, k.path))
+	k.top = k.path
 	return k, nil
 }
 
@@ -199,6 +200,7 @@ func (r *restorer) moveAway(d *outDir, name string, kept keptDir) error {
 
 func (r *restorer) reportMoved(d *outDir, name string, kept keptDir) {
 	r.log.Replaced(tree.Join(d.path, name), tree.Join(r.options.To, kept.path+"/"+name))
+	r.log.KeptIn(tree.Join(r.options.To, kept.top))
 }
 
 // replace renames a restored file from its temporary name into place, and moves the existing file, described by old,

@@ -139,7 +139,8 @@ func TestReplacedAndUndo(t *testing.T) {
 	rep := f.restore()
 	f.want(map[string]string{"same": "same", "deep/er/cake": "saved", "gone/file": "saved", "was a file": "saved", "was a dir/x": "saved", "new": "mine",
 		"Replaced/TIME/deep/er/cake": "mine", "Replaced/TIME/was a file/precious": "mine", "Replaced/TIME/was a dir": "mine"})
-	if len(rep.Replaced) != 3 || !strings.HasPrefix(rep.KeptIn, f.dir+"/Replaced/") {
+	kept := rep.KeptIn.Folders()[0]
+	if len(rep.Replaced) != 3 || rep.KeptIn[kept] != 3 || !strings.HasPrefix(kept, f.dir+"/Replaced/") {
 		t.Errorf("%+v", rep)
 	}
 	undone, err := Undo(f.record)
@@ -311,7 +312,8 @@ func TestExactAndDiscard(t *testing.T) {
 	want := map[string]string{"kept": "saved", "dir/kept": "saved", "config": "newer", "state/key": "secret",
 		"backups/coffer.json": before["backups/coffer.json"], "backups/repo/pack": "x", "Replaced/TIME/dir/new": "mine", "Replaced/TIME/dir2/new": "mine"}
 	f.want(want)
-	if want := []report.Move{{From: f.dir + "/dir2", To: rep.KeptIn + "/dir2"}, {From: f.dir + "/dir/new", To: rep.KeptIn + "/dir/new"}}; !slices.Equal(rep.Replaced, want) {
+	kept := rep.KeptIn.Folders()[0]
+	if want := []report.Move{{From: f.dir + "/dir2", To: kept + "/dir2"}, {From: f.dir + "/dir/new", To: kept + "/dir/new"}}; !slices.Equal(rep.Replaced, want) {
 		t.Errorf("moved %q", rep.Replaced)
 	}
 	f.restore(own, func(o *Options) { o.Exact = true })

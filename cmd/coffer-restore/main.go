@@ -276,9 +276,9 @@ func sayExceptions(result report.Report) {
 	for _, note := range report.UnstableNotes(result.Unstable...) {
 		say("! %s", note.Text)
 	}
-	if n := len(result.Replaced); n > 0 {
+	for _, folder := range result.KeptIn.Folders() {
 		say("! %s here differed from the backup and moved to %s.",
-			human.Count(n, "file"), filepath.FromSlash(result.KeptIn))
+			human.Count(result.KeptIn[folder], "file"), filepath.FromSlash(folder))
 	}
 }
 

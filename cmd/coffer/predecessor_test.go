@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -78,6 +79,25 @@ func TestEarlierTimeDeclinesLaterSnapshots(t *testing.T) {
 	next.hasFile("files/notes", "one")
 	next.hasLaterWork("notes", "later")
 	next.hasNoPredecessorLeft()
+}
+
+// Only the backups in which a restore has looked for later work count as declined.
+func TestEarlierTimeOnOneTargetDeclinesNothingOnAnother(t *testing.T) {
+	need.Slow(t)
+	old := withFiles(t)
+	old.check(os.Mkdir(old.path("second"), 0o700))
+	old.run(exitOK, "target", "add", old.path("second"), "--history=false")
+	old.run(exitOK, "backup")
+	_, first := old.lastBackup("target")
+	old.write("files/notes", "later")
+	old.check(os.Rename(old.path("target"), old.path("away")))
+	old.run(exitTemporary, "backup")
+	old.check(os.Rename(old.path("away"), old.path("target")))
+
+	next := old.startsWithoutFiles()
+	next.run(exitOK, "restore", "~/files", "--target", "target", "--at", first.ID)
+	next.pastesHint(next.hasUnrestored()[1])
+	next.hasFile("files/notes", "later")
 }
 
 // unrestoredProblems returns the problems of that kind in the status.

@@ -202,6 +202,23 @@ func TestRewindEndsAlthoughDiskIsGone(t *testing.T) {
 	p.says("No alert is open", exitOK, "dismiss")
 }
 
+func TestRewindNamesReplacedFolderOfEachDisk(t *testing.T) {
+	need.Slow(t)
+	if !testuser.Alone(t) {
+		return
+	}
+	p, good := withUnpluggedCard(t)
+	p.Sh("mount --bind disk files/card")
+	defer p.Sh("umount files/card disk")
+
+	out := p.run(exitOK, "restore", "~/files", "--at", good, "--exact")
+	for _, want := range []string{"that were here are now in ~/files/Replaced/", "1 file that was here is now in ~/files/card/Replaced/"} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the output lacks %q:\n%s", want, out)
+		}
+	}
+}
+
 func TestRewindLeavesOutUnpluggedDisk(t *testing.T) {
 	need.Slow(t)
 	if !testuser.Alone(t) {

@@ -1,7 +1,6 @@
 package history
 
 import (
-	"cmp"
 	"iter"
 	"os"
 	"path"
@@ -75,13 +74,19 @@ func usersBelow(top string) map[string][]string {
 	return users
 }
 
-// inUse returns the programs that still have the old version of a file open after a restore. keptIn is the directory
-// to which the restore moved the old versions. An empty keptIn means that they were discarded, in which case inUse
-// looks for open but deleted files under the restored path.
-func inUse(keptIn, restored string) (all []InUse) {
-	for f := range openBelow(cmp.Or(keptIn, restored)) {
-		if keptIn != "" || f.deleted {
-			all = addInUse(all, InUse{Program: f.program, File: path.Base(f.path)})
+// inUse returns the programs that still have the old version of a file open after a restore. keptIn has the directories
+// to which the restore moved the old versions. If it is empty, they were discarded, in which case inUse looks for open
+// but deleted files under the restored path.
+func inUse(keptIn []string, restored string) (all []InUse) {
+	discarded := len(keptIn) == 0
+	if discarded {
+		keptIn = []string{restored}
+	}
+	for _, dir := range keptIn {
+		for f := range openBelow(dir) {
+			if !discarded || f.deleted {
+				all = addInUse(all, InUse{Program: f.program, File: path.Base(f.path)})
+			}
 		}
 	}
 	return all

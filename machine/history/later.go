@@ -107,6 +107,9 @@ func (s *survey) findLater(ctx context.Context, p Part, r restore.Options) {
 	if len(later) > 0 {
 		err = s.selectLater(ctx, p, r, later)
 	}
+	for _, x := range later {
+		s.searched = append(s.searched, x.ID)
+	}
 	if err != nil {
 		s.laterGaps = append(s.laterGaps, unreadable("Some of your later work may be missing", err))
 	}

@@ -185,6 +185,7 @@ type survey struct {
 	later      []laterFile
 	laterNeed  map[string]int64 // like need
 	laterGaps  []report.Gap
+	searched   []string // the IDs of the snapshots in which it has looked for later work
 
 	unreadBackups []report.Gap // see [survey.canReadBack]
 }

@@ -23,7 +23,7 @@ import (
 // addGaps adds warnings to a restore's result that explain why it may be incomplete. The survey comes from
 // [History.selectFiles] and may be nil.
 func (h *History) addGaps(ctx context.Context, done *Restored, plan Plan, before *survey, o RestoreOptions) {
-	if before != nil {
+	if o.Missing || o.Exact {
 		done.Before = &before.Preview
 	}
 

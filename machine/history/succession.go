@@ -259,7 +259,7 @@ func (h *History) declinesLater(p Part, o RestoreOptions) bool {
 //
 // A restore of a whole source also settles the same machine's other backups within reach, if they have nothing more to
 // offer. By choosing an earlier backup, the user declines the later ones, and so does filling in from one before an attack,
-// unless some of their later work could not be restored.
+// but only if their later work has been restored.
 func (h *History) recordRestored(ctx context.Context, p Part, name string, o RestoreOptions, done Restored) error {
 	var others []choose.Backup
 	if name == "/" {
@@ -274,7 +274,8 @@ func (h *History) recordRestored(ctx context.Context, p Part, name string, o Res
 		gaps := slices.DeleteFunc(choose.Unrestored(ctx, self, p.Backup.Source, others), func(g choose.Gap) bool {
 			beforeAttack := g.Other.Alert != nil && !p.Backup.Order().After(g.Other.Alert.BeforeOrder)
 			declined := beforeAttack || (declines && g.Other.Order().After(p.Backup.Order()))
-			return (!declined || done.lacksLater) && !p.chosen.Supersedes(ctx, g)
+			hasItsWork := slices.Contains(done.searched, g.Other.ID) && !done.lacksLater
+			return (!declined || !hasItsWork) && !p.chosen.Supersedes(ctx, g)
 		})
 		if len(gaps) == 0 {
 			break

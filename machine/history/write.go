@@ -90,7 +90,7 @@ func (r *Restored) add(inner Restored) {
 	r.Files += inner.Files
 	r.Bytes += inner.Bytes
 	r.Same += inner.Same
-	r.KeptIn = cmp.Or(r.KeptIn, inner.KeptIn)
+	r.KeptIn.Add(inner.KeptIn)
 	r.NoUndo = cmp.Or(r.NoUndo, inner.NoUndo)
 	r.Unowned = r.Unowned || inner.Unowned
 	r.Replaced = append(r.Replaced, inner.Replaced...)
@@ -136,8 +136,8 @@ func writePart(ctx context.Context, p Part, o RestoreOptions) (Restored, error) 
 	}
 
 	discarded := o.Discard && done.Same < done.Files
-	if done.KeptIn != "" || discarded {
-		done.InUse = inUse(done.KeptIn, done.Path)
+	if len(done.KeptIn) > 0 || discarded {
+		done.InUse = inUse(done.KeptIn.Folders(), done.Path)
 	}
 	return done, err
 }
