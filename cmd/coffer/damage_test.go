@@ -73,7 +73,13 @@ func TestRecoverBeyondRepair(t *testing.T) {
 	if strings.Contains(said, "Your files are back") || !strings.Contains(said, "because the backup is damaged") {
 		t.Errorf("the recovery says:\n%s", said)
 	}
-	p.pastesHint(said)
+
+	// The earlier backup is intact, but the later version of the letter stays lost.
+	hint := restoreHint.FindStringSubmatch(said)
+	if hint == nil {
+		t.Fatalf("there is no hint in\n%s", said)
+	}
+	p.says("Some of your later work may be missing", exitDamaged, strings.Fields(hint[1])...)
 	p.hasFile("letter", "january")
 }
 
