@@ -668,7 +668,10 @@ func isOneOf(files fileSet, states []fileSet, mixed bool) bool {
 func (w *world) judgeRestoreByID(r reply, got fileSet, b *madeBackup) {
 	gaps := w.gaps(r)
 	w.requireCauses(r, gaps)
-	w.requireCause(r, w.drive(b.disk).damaged || len(gaps) > 0)
+
+	// After two machines have continued the same backups, the other one's need --from.
+	needsFrom := w.hadTwin && b.maker != w.pc && r.status == exitUsage
+	w.requireCause(r, w.drive(b.disk).damaged || len(gaps) > 0 || needsFrom)
 	if r.status != exitOK && len(gaps) == 0 {
 		return // it has failed outright, and claims nothing
 	}
