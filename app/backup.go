@@ -334,14 +334,17 @@ func (s Saved) summary() string {
 // gapsOf returns the files that a backup could not read.
 func gapsOf(r *report.Report) (gaps []report.Gap) {
 	for _, f := range r.Failed {
-		name := config.FolderName(f.Path)
-		gap := report.Gap{Kind: report.NotRead, Text: name + ": " + f.Err}
-		if f.Cause == report.CauseNotMounted {
-			gap.Hint = report.MissingDiskHint(name)
-		}
-		gaps = append(gaps, gap)
+		gaps = append(gaps, report.Gap{Kind: report.NotRead, Text: config.FolderName(f.Path) + ": " + f.Err, Hint: UnreadHint(f)})
 	}
 	return gaps
+}
+
+// UnreadHint returns what the user can do about a path that a backup could not read. It is empty for most causes.
+func UnreadHint(f report.FileError) advice.Hint {
+	if f.Cause == report.CauseNotMounted {
+		return report.MissingDiskHint(config.FolderName(f.Path))
+	}
+	return nil
 }
 
 // warningsOf returns the warnings that do not make a backup incomplete: data lost on the target, files that changed

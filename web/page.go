@@ -89,7 +89,7 @@ var frame = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("frame.html").Funcs(template.FuncMap{
 		"icon": icon, "link": link, "home": home, "name": plainName, "join": human.And, "version": coffer.Version,
 		"tone": toneClass, "anyIcon": anyIcon, "rewind": rewindLink, "number": number, "next": func(i int) int { return i + 1 },
-		"lost": lostItem,
+		"lost": lostItem, "unreadHint": app.UnreadHint,
 
 		"labelled": labelled, "plain": plain, "capital": capitalized, "place": placeOf, "iconFor": fileIcon, "photo": photoLink,
 		"local": linkToLocal, "folder": filepath.Dir, "day": func(t time.Time) string { return human.Day(t, time.Now()) },
