@@ -51,7 +51,8 @@ func newTab(t *testing.T) *tab {
 	messages := chromedp.Console(ctx)
 	go func() {
 		for m, err := range messages {
-			if err != nil {
+			// When the test has ended, its servers stop in the middle of their event streams.
+			if err != nil || t.Context().Err() != nil {
 				return
 			}
 			if m.Type == chromedp.ConsoleError || m.Type == chromedp.ConsoleException || m.Type == chromedp.ConsoleWarning || m.Source == "security" {
