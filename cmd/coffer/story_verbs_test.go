@@ -11,6 +11,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -1097,6 +1098,7 @@ func (w *world) takeOverWith(disks []string, flags ...string) bool {
 	w.partlyRecovered = w.partlyRecovered || w.anyDrive((*drive).inDrawer) || lacksFiles
 	w.retired = w.pc
 	w.pc = p
+	w.approveCommands()
 	w.picsAway = false
 	w.pcCount++
 	if !hasGap(w.gaps(r), "other machine") {
@@ -1171,6 +1173,17 @@ func (w *world) steal(n int) {
 	w.replaceKey(0)
 	w.backup()
 }
+
+// approveCommands turns on the commands that a recovery after a theft has turned off.
+func (w *world) approveCommands() {
+	settings, err := os.ReadFile(w.pc.settingsFile())
+	w.must(err)
+	if approved := unapprovedLine.ReplaceAll(settings, nil); len(approved) < len(settings) {
+		w.must(os.WriteFile(w.pc.settingsFile(), approved, 0o600))
+	}
+}
+
+var unapprovedLine = regexp.MustCompile(`(?m)^\s*unapproved = true.*\n`)
 
 // listBackups returns the backups that "coffer history" shows on a disk.
 func (w *world) listBackups(d *drive) []history.Changed {
