@@ -23,8 +23,8 @@ type Summary struct {
 	// time, so they cause a warning only when half of the whole folder is affected.
 	Visible Counts
 
-	// Sample has the first of the files that Visible counts as deleted.
-	Sample []DeletedFile
+	// Sample has the first of the files that Visible counts as deleted. A [Journal] does not store their names.
+	Sample []DeletedFile `json:"-"`
 
 	// lostFromPool counts the files that have vanished with a disk of a storage pool, by directory. They do not count as
 	// deleted. Only a backup can tell.
