@@ -128,7 +128,13 @@ func (h *History) withRemedy(loss policy.Loss, p Part, o RestoreOptions) report.
 // restore's own ransomware check, which misses single files, small folders and attacks confined to hidden directories.
 func (h *History) alertGaps(p Part, o RestoreOptions) []report.Gap {
 	warn := func(g report.Gap, id string) []report.Gap {
-		g.Hint = advice.Do("To restore that one", h.restoreFrom(action.RestoreBackup, o, p.Path, id))
+		restore := h.restoreFrom(action.RestoreBackup, o, p.Path, id)
+		g.Hint = advice.Do("To restore that one", restore)
+		for _, b := range h.backups() {
+			if b.ID == id && b.Offline != "" {
+				g.Hint = advice.Do(fmt.Sprintf("Connect %q, then restore that one", b.Offline), restore).Say(report.StayUnplugged)
+			}
+		}
 		return []report.Gap{g}
 	}
 
