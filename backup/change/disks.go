@@ -173,9 +173,10 @@ func (j Journal) GiveUpDisk(source, name string) error {
 }
 
 // InheritDisks updates the list of mount points after the path name of a predecessor's snapshot s has been restored in
-// place. The list gains the disks of s that are mounted here, and those whose files s lacks. It loses such a disk again
-// once another snapshot has supplied its files, because this machine may have fewer disks.
-func (j Journal) InheritDisks(s *snapshot.Snapshot, name string, isMounted func(name string) bool) error {
+// place. The list gains the disks of s that are mounted here, and those whose files s lacks. It does without such a disk
+// if another snapshot supplies its files, because this machine may have fewer disks. isRestored reports whether that has
+// happened already.
+func (j Journal) InheritDisks(s *snapshot.Snapshot, name string, isMounted, isRestored func(name string) bool) error {
 	return j.update(s.Source, func(r *Record) {
 		lacks := func(dir string) bool {
 			u, unread := s.UnreadAt(dir)
@@ -196,7 +197,7 @@ func (j Journal) InheritDisks(s *snapshot.Snapshot, name string, isMounted func(
 			if !snapshot.Within(name, dir) || r.findDisk(dir) >= 0 {
 				continue
 			}
-			if mounted := isMounted(dir); mounted || lacks(dir) {
+			if mounted := isMounted(dir); mounted || (lacks(dir) && !isRestored(dir)) {
 				r.Disks = append(r.Disks, disk{Path: []byte(dir), Missing: !mounted, Inherited: !mounted})
 			}
 		}

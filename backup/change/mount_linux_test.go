@@ -141,8 +141,8 @@ func TestNewMachineInheritsMissingDisk(t *testing.T) {
 	m.repos = m.repos[1:]
 	m.replace(last)
 	m.create("files/disk/.DS_Store")
-	noDisks := func(string) bool { return false }
-	m.check(m.journal().InheritDisks(last, "/", noDisks))
+	none := func(string) bool { return false }
+	m.check(m.journal().InheritDisks(last, "/", none, none))
 	for range 2 {
 		if s := m.backUp(); !slices.Equal(lacks(s), []string{"/disk"}) {
 			t.Errorf("the new machine misses %q, want /disk", lacks(s))
@@ -150,7 +150,7 @@ func TestNewMachineInheritsMissingDisk(t *testing.T) {
 	}
 
 	m.create("files/disk/photo")
-	m.check(m.journal().InheritDisks(first, "/disk", noDisks))
+	m.check(m.journal().InheritDisks(first, "/disk", none, none))
 	if s := m.backUp(); s.Partial || len(s.Mounts) > 0 {
 		t.Errorf("after the photo is restored, the new machine misses %q and expects %q", lacks(s), s.Mounts)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -210,7 +211,8 @@ func (h *History) recordInherited(ctx context.Context, plan Plan, o RestoreOptio
 		}
 
 		name := nameIn(p.chosen.Backup, p.Path)
-		failed = errors.Join(failed, journal.InheritDisks(p.Backup, name, p.isMounted))
+		isRestored := func(dir string) bool { return h.Machine.Memory().Self().Succession.Has(p.Backup) && p.hasFiles(dir) }
+		failed = errors.Join(failed, journal.InheritDisks(p.Backup, name, p.isMounted, isRestored))
 		if name == "/" {
 			failed = errors.Join(failed, journal.Inherit(p.Backup, p.check.OpenAlert()))
 		}
@@ -253,6 +255,12 @@ func (p Part) isMounted(name string) bool {
 // declinesLater reports whether the user has chosen an earlier backup of p's whole source over the later ones.
 func (h *History) declinesLater(p Part, o RestoreOptions) bool {
 	return !o.Missing && (!o.At.IsZero() || h.from.Until != "") && nameIn(p.chosen.Backup, p.Path) == "/"
+}
+
+// hasFiles reports whether the named directory of p's snapshot has any entries on this machine.
+func (p Part) hasFiles(name string) bool {
+	entries, err := os.ReadDir(filepath.Join(p.chosen.Backup.Top, name))
+	return err == nil && len(entries) > 0
 }
 
 // recordRestored adds the named path of p's snapshot to what is settled, until [Undo] reverts that.
