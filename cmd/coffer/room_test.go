@@ -111,6 +111,10 @@ func TestFullDiskSavesWhatFits(t *testing.T) {
 	p.says("videos/new", exitIncomplete, "restore", "~", "--to", t.TempDir())
 
 	p.keepsOnlyLastBackup()
+	choices := p.run(exitOK, "room")
+	if move := strings.Index(choices, "bigger disk"); move < 0 || move > strings.Index(choices, "expired backup") {
+		t.Errorf("a full target should offer a bigger disk, and then its expired backups:\n%s", choices)
+	}
 	p.says("2 backups kept", exitOK, "forget", "--now")
 	p.says("sixth", exitOK, "restore", "~/letter", "--to", "-")
 	p.says("third", exitOK, "restore", "~/letter", "--at", complete, "--to", "-")

@@ -95,8 +95,9 @@ func Measure(ctx context.Context, t *machine.Target) (*Survey, error) {
 		}
 	}
 
+	full := t.Space().Full()
 	slices.SortStableFunc(survey.Choices, func(a, b Choice) int {
-		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(b.Bytes, a.Bytes))
+		return cmp.Or(cmp.Compare(a.rank(full), b.rank(full)), cmp.Compare(b.Bytes, a.Bytes))
 	})
 	return survey, nil
 }
@@ -104,7 +105,12 @@ func Measure(ctx context.Context, t *machine.Target) (*Survey, error) {
 // Recommended reports whether c keeps every snapshot that the retention policy keeps.
 func (c Choice) Recommended() bool { return c.Kind == Expired || c.Kind == Move }
 
-func (c Choice) rank() int {
+// rank orders the choices. On a full target, a bigger disk comes first, because a backup that runs out of space deletes
+// expired data by itself, and each incomplete backup leaves a little more of it.
+func (c Choice) rank(full bool) int {
+	if full && c.Kind == Move {
+		return -1
+	}
 	if c.Loss.Any() {
 		return len(offered) + slices.Index(offered, c.Kind)
 	}
