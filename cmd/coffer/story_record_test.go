@@ -43,10 +43,14 @@ type record struct {
 
 // happened lists the events that can explain a gap or a problem.
 type happened struct {
-	accident     bool // files may be missing or garbled, and the user has neither restored them nor accepted it
-	massChange   bool // an accident or an edit of many files has happened, even if it is over
-	checkpoint   bool // a stopped backup has written a checkpoint
-	clockBack    bool
+	accident   bool // files may be missing or garbled, and the user has neither restored them nor accepted it
+	massChange bool // an accident or an edit of many files has happened, even if it is over
+	checkpoint bool // a stopped backup has written a checkpoint
+	clockBack  bool
+
+	// The clock was set back after a dismissal. coffer ignores one that lies in the future, which would blind its detector.
+	dismissalAhead bool
+
 	hadTwin      bool // a replaced machine has backed up or pruned; unlike twin, this lasts, because those snapshots stay
 	copiedDamage bool // a new target has got copies of damaged backups, which lack files
 	theft        bool

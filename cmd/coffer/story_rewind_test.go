@@ -181,7 +181,9 @@ func (w *world) judgeNoAlert() {
 }
 
 // explainsAlert reports whether a file has turned into noise since the user last dismissed an alert.
-func (w *world) explainsAlert() bool { return w.gainedNoise(w.dismissedAt) }
+func (w *world) explainsAlert() bool {
+	return w.gainedNoise(w.dismissedAt) || (w.dismissalAhead && w.gainedNoise(0))
+}
 
 // gainedNoise reports whether a file has turned into noise after the moment with this index.
 func (w *world) gainedNoise(since int) bool {

@@ -686,6 +686,7 @@ func (w *world) switchOff(n int) {
 // setClockBack restarts the machine with an earlier time.
 func (w *world) setClockBack(n int) {
 	w.clockBack = true
+	w.dismissalAhead = w.dismissedAt > 0
 	w.nextBoot = time.Now().Add(-pick[time.Duration](n, 2, 72, 9000) * time.Hour)
 }
 
